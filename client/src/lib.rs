@@ -134,7 +134,9 @@ pub mod prelude {
     pub use crate::errors::{AppendError, CallbackError, NotYetKnown, OutcomeError};
     #[cfg(feature = "workers")]
     #[doc(no_inline)]
-    pub use crate::workers::{Completion, Job, JobError, Timer, Worker, WorkerOptions, message};
+    pub use crate::workers::{
+        Completion, Job, JobError, Timer, Worker, WorkerOptions, WorkerStart, message,
+    };
     #[doc(no_inline)]
     pub use crate::{
         AppendRequest, Client, ClientCallbacks, ClientConfig, FeedOptions, FromSettings, Mark,
@@ -160,6 +162,7 @@ pub mod errors {
     pub use crate::entities::{DecideError, EntityError};
     pub use crate::rebuild::RebuildError;
     pub use crate::values::context::EmptyCondition;
+    pub use crate::values::decision_rules::NoLock;
     pub use crate::values::error::{
         AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
         FetchError, OnceError, OutcomeError, RefusedAppend, SubmitError,
@@ -170,12 +173,11 @@ pub mod errors {
     pub use crate::values::settings::SettingsError;
     pub use crate::values::stall::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
     pub use crate::values::trial::{Overloaded, TrialError};
+    pub use waltz_core_client::{InvalidEvents, UndeclaredEvent};
 }
 
 pub use connection::client::Client;
 pub use connection::health::{Health, PartitionHealth, PartitionState};
-#[doc(hidden)]
-pub use connection::lock_names::{LockNames, NumericLock};
 #[doc(hidden)]
 pub use connection::standard_error;
 #[cfg(feature = "json")]
@@ -210,9 +212,6 @@ pub use values::callbacks::{ClientCallbacks, NoDatabase};
 pub use values::context::{AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext};
 pub use values::error::Outcome;
 #[doc(hidden)]
-pub use values::event_kind::SkipRule;
-pub use values::event_kind::{EventKind, SkipRecords};
-#[doc(hidden)]
 pub use values::import_labels::time_of_micros;
 pub use values::marks::Marks;
 pub use values::partitioning::{Layout, Layouts, partition_of};
@@ -229,9 +228,11 @@ pub use values::trace::TraceContext;
 pub use values::transaction::Transaction;
 #[doc(hidden)]
 pub use values::{classify, planted, trial};
+#[doc(hidden)]
+pub use waltz_core_client::Treatment;
 pub use waltz_core_client::{
-    ClientConfig, DatabaseFact, FeedStart, InDoubt, LogFork, Partitions, Resolution, Start,
-    StoredFact, Token,
+    Backlog, ClientConfig, DatabaseFact, EventKind, Events, FeedStart, InDoubt, LogFork,
+    Partitions, Resolution, Start, StoredFact, Token,
 };
 pub use waltz_protocol::id::{
     ClientId, ClusterKey, CreationId, Mark, PartitionId, ReqId, TransactionId,

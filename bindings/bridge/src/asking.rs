@@ -10,9 +10,11 @@ use waltz_client::workers::FinalFailure;
 use waltz_client::{
     CallbackError, FeedStart, Mark, NotYetKnown, RequestName, Start, StoredFact, TransactionBuilder,
 };
+use waltz_marks::Guard;
 
 use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, locked};
+use crate::marks::Running;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value};
@@ -30,6 +32,8 @@ pub(crate) enum Answer {
     Failed(usize, CallbackError),
     /// The answer of a decision that has named its request.
     Named(Vec<RequestName>, Box<Answer>),
+    /// The answer of a decision that has executed a statement in a snapshot.
+    AfterRead(Box<Answer>),
 }
 
 impl Answer {
@@ -48,6 +52,10 @@ impl Answer {
                 names.into_iter().for_each(|name| _ = builder.once(name));
                 answer.build(builder)
             }
+            Self::AfterRead(answer) => {
+                builder.note_database_read();
+                answer.build(builder)
+            }
             Self::Append(draft, at) => {
                 draft.build(builder);
                 if let Some(at) = at {
@@ -56,15 +64,6 @@ impl Answer {
                 Ok(true)
             }
             other => other.into_result().map(|()| false),
-        }
-    }
-
-    /// What a decision appends.
-    pub(crate) fn draft(&self) -> Option<&Draft> {
-        match self {
-            Self::Named(_, answer) => answer.draft(),
-            Self::Append(draft, _) => Some(draft),
-            _ => None,
         }
     }
 
@@ -90,22 +89,37 @@ pub(crate) fn take_error(arguments: &mut Arguments) -> Result<CallbackError, Fau
 }
 
 /// Takes the answer to one task. Without one, the task fails when this is dropped.
-pub(crate) struct Asker(Mutex<Option<(oneshot::Sender<Answer>, Vec<RequestName>)>>);
+pub(crate) struct Asker(Mutex<Option<Pending>>);
+
+/// What a decision has declared before its answer.
+struct Pending {
+    asked: oneshot::Sender<Answer>,
+    names: Vec<RequestName>,
+    snapshots: Vec<Guard>,
+}
 
 impl Asker {
     pub(crate) fn new() -> (Arc<Self>, oneshot::Receiver<Answer>) {
         let (asked, answer) = oneshot::channel();
-        (Arc::new(Self(Mutex::new(Some((asked, Vec::new()))))), answer)
+        let pending = Pending { asked, names: Vec::new(), snapshots: Vec::new() };
+        (Arc::new(Self(Mutex::new(Some(pending)))), answer)
     }
 }
 
 impl Target for Asker {
     fn call(self: Arc<Self>, name: &str, mut arguments: Arguments) -> Result<Call, Fault> {
         let answer = match name {
-            // This precedes the answer.
+            // These two precede the answer.
             "once" => {
                 let name = take_request_name(&mut arguments)?;
-                locked(&self.0).iter_mut().for_each(|(_, names)| names.push(name));
+                locked(&self.0).iter_mut().for_each(|pending| pending.names.push(name));
+                return Ok(Call::answer(()));
+            }
+            "reads_through" => {
+                let guard = &arguments.object::<Running>("a snapshot")?.session.guard;
+                locked(&self.0)
+                    .iter_mut()
+                    .for_each(|pending| pending.snapshots.push(guard.clone()));
                 return Ok(Call::answer(()));
             }
             "done" => Answer::Done,
@@ -131,7 +145,13 @@ impl Target for Asker {
             }
             _ => return Err(Fault::unknown(name)),
         };
-        if let Some((asked, names)) = locked(&self.0).take() {
+        if let Some(Pending { asked, names, snapshots }) = locked(&self.0).take() {
+            let answer = match answer {
+                Answer::Append(..) if snapshots.iter().any(Guard::has_read) => {
+                    Answer::AfterRead(Box::new(answer))
+                }
+                answer => answer,
+            };
             let answer =
                 if names.is_empty() { answer } else { Answer::Named(names, Box::new(answer)) };
             // The client may have been closed meanwhile.

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use waltz_client::errors::FeedError;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
-    PartitionId, Start, StoredFact, Transaction, TransactionId,
+    Backlog, CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart,
+    ImportStep, LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
 };
 
 use crate::asking::{Answer, Asking};
@@ -173,6 +173,26 @@ impl ClientCallbacks for Callbacks {
 
     fn take_skip_count(&self) -> u64 {
         self.table.as_ref().map_or(0, |table| table.marks().take_skip_count())
+    }
+
+    fn events(&self) -> Option<Events> {
+        self.table.as_ref().map(|table| table.events().clone())
+    }
+
+    async fn identify_database(&self) -> Result<Option<String>, CallbackError> {
+        let Some(table) = &self.table else { return Ok(None) };
+        self.fact(list!["identity"]).await?;
+        Ok(table.marks().consumer())
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        if let Some(table) = &self.table {
+            table.marks().on_backlog(partition, backlog);
+        }
+    }
+
+    fn take_skipped_hook_count(&self) -> u64 {
+        self.table.as_ref().map_or(0, |table| table.marks().take_skipped_hook_count())
     }
 
     fn trials(&self) -> Option<TrialSettings> {

@@ -18,8 +18,8 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use waltz_client::checking::{self, DryRun, Unsent};
 use waltz_client::{
-    CallbackError, Client, PartitionId, SkipRule, Transaction, TransactionBuilder,
-    TransactionContext,
+    CallbackError, Client, Events, PartitionId, Transaction, TransactionBuilder,
+    TransactionContext, Treatment,
 };
 use waltz_core::time::Time;
 use waltz_marks::Reply;
@@ -32,7 +32,7 @@ use crate::asking::{Answer, Asker};
 use crate::connection::Connection;
 use crate::engine::locked;
 use crate::lock_texts;
-use crate::marks::{Selected, Session, Table, take_failure, take_reply, value_of};
+use crate::marks::{Session, Table, take_failure, take_reply, value_of};
 use crate::submitted::{LastExecution, Submitted};
 use crate::value::call::Call;
 use crate::value::fault::Fault;
@@ -89,7 +89,7 @@ impl Checks {
             session: Session { marks, guard, backend },
             connection,
             client,
-            skip: table.skip().clone(),
+            events: table.events().clone(),
             began: Instant::now(),
             operation: Mutex::new(Some(operation)),
             deciding: Mutex::default(),
@@ -125,7 +125,7 @@ struct Running {
     session: Session,
     connection: Arc<Connection>,
     client: Client,
-    skip: SkipRule,
+    events: Events,
     began: Instant,
     /// `None` once it has ended.
     operation: Mutex<Option<CheckOperation<i64>>>,
@@ -142,9 +142,7 @@ impl Running {
         let mut operation = slot.take().ok_or_else(|| Fault::invalid("the checks have ended"))?;
         let transaction = |it: &Record| checking::transaction_of(&it.view(), it.group_end());
         let step = match resume(&mut operation, Time::ZERO + self.began.elapsed()) {
-            CheckStep::Database(step) => {
-                value_of(step, &Selected::default(), &self.session.backend)
-            }
+            CheckStep::Database(step) => value_of(step, &[], &self.session.backend),
             CheckStep::ReadLog => list!["wait"],
             CheckStep::Apply(record) => list!["apply_tried", vec![transaction(&record)]],
             CheckStep::ApplyTogether(records) => {
@@ -188,7 +186,7 @@ impl Running {
 
     fn records(&self, transactions: &[Transaction]) -> Vec<Record> {
         let record = |it: &Transaction| {
-            let is_skipped = self.skip.includes(it.event(), None);
+            let is_skipped = self.events.treatment(it.event()) != Treatment::Apply;
             Record::new(&it.view(), it.group_continues(), is_skipped, it.import_id())
         };
         transactions.iter().map(record).collect()

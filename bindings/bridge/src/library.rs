@@ -39,6 +39,7 @@ impl Target for Library {
             "check_marks_table" => {
                 Call::answer(crate::marks::take_table(&mut arguments).map(drop)?)
             }
+            "check_events" => Call::answer(crate::marks::take_events(&mut arguments).map(drop)?),
             "key_table" => Call::answer(KeyTable::CREATE),
             "key_rules" => Call::answer(Arc::new(KeyRules::default())),
             "lock" => Call::answer(take_lock(&mut arguments)?.id().0),

@@ -11,6 +11,7 @@
 
 mod rows;
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -19,13 +20,13 @@ use std::time::Instant;
 
 use waltz_client::trial::TrialSettings;
 use waltz_client::untyped_entities::repairs_of_resolved;
-use waltz_client::{CreationId, DatabaseFact, LogFork, SkipRule, StoredFact, TransactionId};
+use waltz_client::{CreationId, DatabaseFact, Events, LogFork, StoredFact, TransactionId};
 use waltz_core::time::Time;
 use waltz_marks::check::Observer;
 use waltz_marks::{
-    Applied, Backend, Cell, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next, Operation,
-    Options, OwnedTables, Position, Refusal, Reply, Rows, Selection, SkipError, SkipTransactions,
-    Skipped, Step, TableName, continuing_groups,
+    Applied, Backend, Cell, Content, Failure, FailureKind, Guard, Loaded, Marks, Mode, Next,
+    Operation, Options, OwnedTables, Position, Refusal, Reply, Rows, Selected, SkipError,
+    SkipTransactions, Step, TableName,
 };
 
 use crate::engine::locked;
@@ -36,8 +37,9 @@ use crate::value::{Arguments, Target, Value, list};
 type Error = waltz_marks::Error<i64>;
 
 /// Takes the dialect, whether the driver joins statements, the table's name, `explicit_begin`, `create_table`, the
-/// timeout, the records and imports to skip, the service's name if it has trials, whether its partitions are
-/// independent, the transactions to skip, and the owned tables.
+/// timeout, the events, the imports to skip, the name of its trials, whether its partitions are independent, the
+/// transactions to skip, the owned tables, and the generated columns. Trials are off without a name, and an empty one
+/// stands for the default.
 pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
     let dialect = arguments.text("a dialect")?.parse().map_err(Fault::invalid)?;
     let joins_statements = arguments.flag("whether statements can be joined")?;
@@ -50,10 +52,10 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
         seed: RandomState::new().hash_one(std::process::id()),
         ..Options::new(dialect)
     };
-    let records = arguments.text("`skip`")?.parse().map_err(Fault::invalid)?;
+    let events = take_events(&mut arguments)?;
     let imports = arguments.each("the imports to skip", |it| it.text("the id of an import"))?;
-    let skip = SkipRule { records, imports: imports.into_iter().collect() };
     let service = arguments.optional(|it| it.text("the name of the service"))?;
+    let service = service.map(|name| if name.is_empty() { events.service_name() } else { name });
     let has_independent_partitions = arguments.flag("independent_partitions")?;
     let values =
         arguments.each("the transactions to skip", |it| it.text("a transaction to skip"))?;
@@ -63,16 +65,28 @@ pub(crate) fn open(mut arguments: Arguments) -> Result<Call, Fault> {
         .and_then(SkipTransactions::with_environment)
         .map_err(Fault::invalid)?;
     let owned = take_owned(&mut arguments)?;
-    let settings = Settings { skip, skip_transactions, owned, service, has_independent_partitions };
+    let generated_columns =
+        arguments.each("generated_columns", |it| it.text("the name of a column"))?;
+    let settings = Settings {
+        events,
+        skip_imports: imports.into_iter().collect(),
+        skip_transactions,
+        owned,
+        generated_columns,
+        service,
+        has_independent_partitions,
+    };
     let marks = Mutex::new(settings.new_marks(options, joins_statements));
     Ok(Call::answer(Arc::new(Table { marks, settings, observer: Mutex::default() })))
 }
 
 /// The application's choices, which don't depend on the dialect.
 struct Settings {
-    skip: SkipRule,
+    events: Events,
+    skip_imports: BTreeSet<String>,
     skip_transactions: SkipTransactions,
     owned: OwnedTables,
+    generated_columns: Vec<String>,
     service: Option<String>,
     has_independent_partitions: bool,
 }
@@ -82,7 +96,9 @@ impl Settings {
         let mut marks = Marks::new(options)
             .cleaning_up()
             .owning(self.owned.clone())
-            .skipping_imports(self.skip.imports.clone())
+            .declaring(self.events.clone())
+            .generating(&self.generated_columns)
+            .skipping_imports(self.skip_imports.clone())
             .skipping_transactions(self.skip_transactions.clone());
         if joins_statements {
             marks = marks.joining_statements();
@@ -95,6 +111,11 @@ impl Settings {
         }
         marks
     }
+}
+
+pub(crate) fn take_events(arguments: &mut Arguments) -> Result<Events, Fault> {
+    Events::parse(arguments.each("events", |it| it.text("the name of an event"))?)
+        .map_err(Fault::invalid)
 }
 
 pub(crate) fn take_table(arguments: &mut Arguments) -> Result<TableName, Fault> {
@@ -112,12 +133,15 @@ impl Table {
         locked(&self.marks).clone()
     }
 
-    pub(crate) fn skip(&self) -> &SkipRule {
-        &self.settings.skip
+    pub(crate) fn events(&self) -> &Events {
+        &self.settings.events
     }
 
     pub(crate) fn trials(&self) -> Option<TrialSettings> {
-        Some(TrialSettings { service: self.settings.service.clone()?, skip: self.skip().clone() })
+        Some(TrialSettings {
+            service: self.settings.service.clone()?,
+            events: self.events().clone(),
+        })
     }
 
     pub(crate) fn observe(&self, observer: &Observer) {
@@ -150,31 +174,20 @@ impl Table {
         if groups.len() != count.get() || imports.len() != count.get() {
             return Err(Fault::invalid("the lists of a batch differ in length"));
         }
-        let records = self.skip().records;
         let ids = imports.iter().flatten().cloned().collect();
-        let selected = Arc::<OnceLock<Selected>>::default();
+        let selected = Arc::<OnceLock<Vec<Selected>>>::default();
         let result = selected.clone();
-        let select = move |skipped_imports| {
-            let skip = SkipRule { records, imports: skipped_imports };
-            let mut positions = Vec::new();
-            let mut skipped = Vec::new();
-            let mut continuing = Vec::new();
-            for (offset, group_continues) in groups.into_iter().enumerate() {
-                let import = imports[offset].as_deref();
-                continuing.push(group_continues && import.is_none());
-                match skip.includes(events[offset].as_deref(), import) {
-                    true => skipped.push(Skipped { offset, group_continues }),
-                    false => positions.push(offset as u64),
-                }
-            }
-            let group_continues = continuing_groups(&continuing, &skipped);
-            result.get_or_init(|| Selected { positions, group_continues });
-            let contents =
-                events.iter().map(Option::as_deref).zip(imports.iter().map(Option::is_some));
-            let repairs = repairs_of_resolved(events.iter().map(Option::as_deref));
-            Selection::without(skipped).with_contents(contents).with_repairs(repairs)
-        };
         let marks = self.marks();
+        let selecting = marks.clone();
+        let select = move |skipped_imports| {
+            let contents = events.iter().zip(&imports).zip(groups);
+            let contents = Vec::from_iter(contents.map(|((event, import), group_continues)| {
+                Content { event: event.as_deref(), import: import.as_deref(), group_continues }
+            }));
+            let (selection, chosen) = selecting.select(&skipped_imports, &contents);
+            result.get_or_init(|| chosen);
+            selection.with_repairs(repairs_of_resolved(events.iter().map(Option::as_deref)))
+        };
         let operation = marks.select_and_apply(partition, first, count, ids, select);
         let operation = operation.map(|result| match result {
             Ok(applied) => ended(count_of(applied)),
@@ -184,13 +197,19 @@ impl Table {
         Ok(start_with(&marks, operation, selected))
     }
 
-    /// Takes the key of a fact and its new value, or the name of an `ImportStep`, the import's id and the step's rows.
+    /// Takes the key of a fact and its new value, or `identity`, or the name of an `ImportStep`, the import's id and the
+    /// step's rows.
     fn fact(&self, mut request: Arguments) -> Result<Call, Fault> {
         let marks = &self.marks();
         let key = request.text("a fact")?;
         if let Some(fact) = DatabaseFact::from_key(&key) {
             let operation = marks.fact(fact, request.log()?.map(|value| value.0));
             return Ok(start(marks, operation.map(|stored| stored.map(encode_fact))));
+        }
+        if key == "identity" {
+            let identified =
+                |name: Option<String>| encode_fact(StoredFact::Value(name.is_some().into()));
+            return Ok(start(marks, marks.identify().map(move |name| name.map(identified))));
         }
         let id = request.text("the id of an import")?;
         let operation = match key.as_str() {
@@ -290,7 +309,7 @@ fn ended<T: Into<Value>>(result: Result<T, Error>) -> Value {
 fn start_with(
     marks: &Marks,
     operation: Operation<Value, i64>,
-    selected: Arc<OnceLock<Selected>>,
+    selected: Arc<OnceLock<Vec<Selected>>>,
 ) -> Call {
     let guard = operation.guard().clone();
     let backend = operation.backend().clone();
@@ -306,6 +325,7 @@ fn start_with(
 pub(crate) fn failed(error: &Error) -> Value {
     let kind = match error {
         _ if error.went_back() => "went_back",
+        _ if error.is_left_to_newer() => "not_yet_known",
         Error::Application { .. } => "application",
         Error::Database { .. } | Error::Unavailable { cause: Some(_), .. } => "database",
         Error::OtherLog { .. } => "other_log",
@@ -331,24 +351,15 @@ pub(crate) struct Session {
     pub(crate) backend: Backend,
 }
 
-struct Running {
-    session: Session,
+pub(crate) struct Running {
+    pub(crate) session: Session,
     /// `None` once it has ended. The guard of a snapshot is used beyond that.
     operation: Mutex<Option<Operation<Value, i64>>>,
     began: Instant,
     /// When the operation ended, which leaves a snapshot open.
     opened: OnceLock<Instant>,
     /// Set once the operation knows which imports are skipped.
-    selected: Arc<OnceLock<Selected>>,
-}
-
-/// The transactions that the application gets, by their index in the steps.
-#[derive(Default)]
-pub(crate) struct Selected {
-    /// Their positions in the language's batch.
-    positions: Vec<u64>,
-    /// Whether the application also gets a later member of their atomic group.
-    group_continues: Vec<bool>,
+    selected: Arc<OnceLock<Vec<Selected>>>,
 }
 
 impl Running {
@@ -371,7 +382,7 @@ impl Running {
                 *slot = Some(operation);
                 value_of(
                     step,
-                    self.selected.get().unwrap_or(&Selected::default()),
+                    self.selected.get().map_or(&[], Vec::as_slice),
                     &self.session.backend,
                 )
             }
@@ -412,10 +423,7 @@ impl Session {
                 guard.statement_failed(&take_failure(&mut given)?);
                 Value::Nothing
             }
-            "request_commit" => {
-                guard.request_commit();
-                Value::Nothing
-            }
+            "request_commit" => guard.request_commit().into(),
             "is_interrupted" => self.backend.is_interrupted().into(),
             "may_have_rolled_back" => {
                 guard.may_have_rolled_back();
@@ -430,9 +438,9 @@ impl Session {
     }
 }
 
-pub(crate) fn value_of(step: Step, selected: &Selected, backend: &Backend) -> Value {
+pub(crate) fn value_of(step: Step, selected: &[Selected], backend: &Backend) -> Value {
     let positions =
-        |range: Range<usize>| selected.positions[range].iter().copied().collect::<Value>();
+        |range: Range<usize>| Value::from_iter(selected[range].iter().map(|it| it.offset as u64));
     match step {
         Step::Load(range) => list!["load", positions(range)],
         Step::Begin { mode, statements } => {
@@ -445,10 +453,11 @@ pub(crate) fn value_of(step: Step, selected: &Selected, backend: &Backend) -> Va
         }
         Step::Execute(statement) => list!["execute", statement.sql],
         Step::Apply(index) => {
-            list!["apply", selected.positions[index], selected.group_continues[index]]
+            list!["apply", selected[index].offset as u64, selected[index].group_continues]
         }
         Step::ApplyTogether(range) => {
-            let groups = selected.group_continues[range.clone()].iter().copied().collect::<Value>();
+            let groups =
+                Value::from_iter(selected[range.clone()].iter().map(|it| it.group_continues));
             list!["apply_together", positions(range), groups]
         }
         Step::Commit => list!["commit"],

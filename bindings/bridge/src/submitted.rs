@@ -11,13 +11,13 @@ use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use waltz_client::errors::{Conflict, SubmitError};
 use waltz_client::{
-    CallbackError, Client, LockNames, Mark, Outcome, PartitionId, SubmitOptions,
-    TransactionBuilder, TransactionContext, TransactionId,
+    CallbackError, Client, Mark, Outcome, PartitionId, SubmitOptions, TransactionBuilder,
+    TransactionContext, TransactionId,
 };
 
 use crate::asking::Asking;
 use crate::engine::{Listener, locked};
-use crate::trial::decision_number;
+use crate::trial::tried_decision;
 use crate::value::call::{Call, Ended};
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
@@ -60,7 +60,7 @@ impl Submitted {
         closing: Listener,
         reporter: Option<Reporter>,
     ) -> Self {
-        Self::start(partition, closing, client.lock_names(), reporter, |decision| {
+        Self::start(partition, closing, reporter, |decision| {
             let submission = client.submit_with(decision, options);
             let client = client.clone();
             async move {
@@ -78,7 +78,6 @@ impl Submitted {
     pub(crate) fn start<F: Future<Output = Outcome> + Send + 'static>(
         partition: PartitionId,
         closing: Listener,
-        lock_names: &LockNames,
         reporter: Option<Reporter>,
         submit: impl FnOnce(Decision) -> F,
     ) -> Self {
@@ -89,7 +88,6 @@ impl Submitted {
         let decision = Decision {
             partition,
             steps: asking,
-            lock_names: lock_names.clone(),
             reporter,
             is_applied: is_applied.clone(),
             last_execution: last_execution.clone(),
@@ -167,7 +165,6 @@ impl Target for Submitted {
 pub(crate) struct Decision {
     partition: PartitionId,
     steps: Asking,
-    lock_names: LockNames,
     reporter: Option<Reporter>,
     is_applied: Arc<AtomicBool>,
     last_execution: LastExecution,
@@ -188,17 +185,18 @@ impl TransactionContext for Decision {
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
         let mark = builder.high_water_mark();
-        let number = builder.trial().and_then(decision_number);
+        let tried = builder.trial().and_then(tried_decision);
+        let number = tried.as_ref().map(|tried| tried.number);
         let task = |asker| list![EXECUTE, asker, mark, number];
         let answer = match number {
             // After its caller has left, a tried decision still uses the connection until it returns or is evicted.
             Some(_) => self.steps.ask_until(task, std::future::pending()).await,
             None => self.steps.ask(task).await,
         };
-        if let Some(draft) = answer.draft() {
-            draft.declare_locks(&self.lock_names);
-        }
         *locked(&self.last_execution) = Some((self.partition, mark, None));
+        if tried.is_some_and(|tried| tried.guard.has_read()) {
+            builder.note_database_read();
+        }
         answer.build(builder)
     }
 

@@ -18,20 +18,25 @@ use futures_util::FutureExt;
 use waltz_client::Transaction;
 use waltz_client::trial::{Trial, TrialRequest};
 use waltz_core::time::Time;
-use waltz_marks::{Marks, Reply, Step, TrialOperation, TrialStep};
+use waltz_marks::{Guard, Marks, Reply, Step, TrialOperation, TrialStep};
 
 use crate::engine::locked;
-use crate::marks::{Selected, Session, exception_of, failed, take_failure, take_reply, value_of};
+use crate::marks::{Session, exception_of, failed, take_failure, take_reply, value_of};
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
 
-/// Identifies the execution of a decision within the process.
-struct DecisionNumber(u64);
+/// The execution of a decision in a trial.
+#[derive(Clone)]
+pub(crate) struct TriedDecision {
+    /// Identifies it within the process.
+    pub(crate) number: u64,
+    pub(crate) guard: Guard,
+}
 
-/// The number of the decision that a trial is executing.
-pub(crate) fn decision_number(trial: &Trial) -> Option<u64> {
-    Some(trial.offered()?.downcast_ref::<DecisionNumber>()?.0)
+/// The decision that a trial is executing.
+pub(crate) fn tried_decision(trial: &Trial) -> Option<TriedDecision> {
+    trial.offered()?.downcast_ref().cloned()
 }
 
 /// The object of a `trial` task. `start` takes whether the transaction is fresh, and returns the operation.
@@ -91,7 +96,10 @@ impl Running {
             match step {
                 TrialStep::Ask(request @ TrialRequest::Decide) => {
                     let number = DECISIONS.fetch_add(1, Ordering::Relaxed);
-                    self.trial.offer(Arc::new(DecisionNumber(number)));
+                    self.trial.offer(Arc::new(TriedDecision {
+                        number,
+                        guard: self.session.guard.clone(),
+                    }));
                     state.request = Some(request);
                     break list!["decide", number];
                 }
@@ -111,7 +119,7 @@ impl Running {
                     ];
                 }
                 TrialStep::Database(step) => {
-                    break value_of(step, &Selected::default(), &self.session.backend);
+                    break value_of(step, &[], &self.session.backend);
                 }
                 TrialStep::Reject(error) => {
                     self.trial.reject(Fault::of_application(error.to_string()).into());

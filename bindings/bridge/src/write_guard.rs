@@ -2,7 +2,6 @@
 //!
 //! `check` takes SQL text, and answers nothing, `["refused", message]` or `["query", sql]`. After a query, the language
 //! passes the text and the query's rows to `check_with_foreign_keys`, which answers nothing or the refusal.
-//! `written_tables` lists the targets of SQL text, and `is_owned` takes the name of a table.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -30,7 +29,7 @@ struct Guarding {
 impl Target for Guarding {
     fn call(self: Arc<Self>, name: &str, mut given: Arguments) -> Result<Call, Fault> {
         let now = Time::ZERO + self.began.elapsed();
-        let text = given.text("a statement or a table")?;
+        let text = given.text("a statement")?;
         Ok(Call::answer(match name {
             "check" => match self.guard.check(now, &text) {
                 Admission::Allowed => Value::Nothing,
@@ -41,8 +40,6 @@ impl Target for Guarding {
                 let rows = given.each("the foreign keys", take_foreign_key)?;
                 self.guard.check_with_foreign_keys(now, &text, rows).map(refusal).into()
             }
-            "written_tables" => Value::from_iter(self.guard.written_tables(&text)),
-            "is_owned" => self.guard.owned().contains(&text).into(),
             _ => return Err(Fault::unknown(name)),
         }))
     }

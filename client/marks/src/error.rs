@@ -122,6 +122,9 @@ pub enum Error<E> {
         /// The value in the row.
         stored: String,
     },
+    /// The application's declaration of its events, tables or generated columns does not allow it to go on.
+    #[error(transparent)]
+    Declaration(#[from] DeclarationError),
     /// An id does not fit a `BIGINT`.
     #[error("partition {partition}: transaction {id} is too large for the marks table")]
     TooLarge {
@@ -130,6 +133,43 @@ pub enum Error<E> {
         /// The id.
         id: TransactionId,
     },
+}
+
+/// How a transaction or the database contradicts the application's declaration.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum DeclarationError {
+    /// The transaction is left to an instance that applies this event.
+    #[error(
+        "the database applies the event {0:?}, which a newer release has declared, and this one does not. If that release \
+         has been rolled back for good, add \"{0}:retired\" to the events of this one"
+    )]
+    NewerEvent(String),
+    /// The database lacks some transactions with this event.
+    #[error(
+        "the event {0:?} is declared, but the database has already passed such transactions without applying them. Rebuild \
+         it from empty tables, or declare \"{0}:confirmed\" to go on without them"
+    )]
+    PassedEvent(String),
+    /// The declaration does not say what to do with a transaction without an event.
+    #[error(
+        "the transaction has no event. Add \"(none)\" to the database's events if `apply` handles such transactions, or \
+         else \"(none):ignored\""
+    )]
+    NoEvent,
+    /// The `apply` of a tried decision has written this table.
+    #[error(
+        "`apply` writes the table {0}, which is not among the owned tables, so nothing was appended. Add it to them, so that \
+         other code can't write rows there that a rebuild would lose"
+    )]
+    UndeclaredTable(String),
+    /// The `apply` of a tried decision has left this column to the database, or has drawn from this sequence.
+    #[error(
+        "`apply` lets the database generate {0}, so nothing was appended. A retry or a rebuild would generate another \
+         value, and references would lead to the wrong row. Choose the key in the decision, and put it into the event. If \
+         nothing ever refers to the value, add \"{0}\" to the option `generated_columns`"
+    )]
+    GeneratedKey(String),
 }
 
 /// Why what the application has read in a snapshot must not be used. A new snapshot may succeed.
@@ -155,6 +195,11 @@ const REPAIR: &str = "The partition is stopped. Remove the commit or rollback fr
     tables match the log up to some transaction, and set the partition's mark in the marks table to match";
 
 impl<E> Error<E> {
+    /// Whether only a newer release of the application can apply the transaction.
+    pub fn is_left_to_newer(&self) -> bool {
+        matches!(self, Self::Declaration(DeclarationError::NewerEvent(_)))
+    }
+
     /// Whether the database is no longer in the state that the client knew. The client then has to
     /// read the mark again, and go on from there.
     pub fn went_back(&self) -> bool {

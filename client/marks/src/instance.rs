@@ -7,19 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use waltz_core_client::Pace;
+use waltz_core_client::{Events, Pace};
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::time::Random;
 
 use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
+use crate::generated_columns::GeneratedColumns;
+use crate::guard::Insert;
+use crate::hooks::Hooks;
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::owned::OwnedTables;
 use crate::prepared::Retention;
 use crate::rows::gate::Gate;
 use crate::schema::MySqlCounters;
-use crate::sequences::Inserts;
 use crate::skip_transactions::{SkipTransactions, Skips};
 use crate::statement::Layout;
 use crate::triggers::Irregularities;
@@ -43,8 +45,13 @@ pub(crate) struct Known {
     pub(crate) awaited_imports: BTreeSet<String>,
     pub(crate) skips: Skips,
     pub(crate) collisions: Collisions,
-    pub(crate) checked_inserts: Inserts,
-    pub(crate) reported_sequences: BTreeSet<String>,
+    /// The partitions whose feeds have started with the declared events recorded.
+    pub(crate) registered_feeds: BTreeSet<PartitionId>,
+    /// The name of the database's consumer, when it was last identified.
+    pub(crate) consumer: Option<String>,
+    pub(crate) hooks: Hooks,
+    /// The inserts of `apply` for which the catalog has shown that they generate no key.
+    pub(crate) harmless_inserts: BTreeSet<Insert>,
     /// It is cleared if the role may not lock the marks table or take advisory locks.
     pub(crate) may_use_optional_locks: bool,
     /// The longest step of each partition's latest batch.
@@ -97,7 +104,10 @@ pub(crate) struct Instance {
     pub(crate) cleans_up: bool,
     pub(crate) imports_to_skip: Arc<BTreeSet<String>>,
     pub(crate) transactions_to_skip: Arc<SkipTransactions>,
+    /// `None` for an instance that only reads, or whose driver selects the transactions itself.
+    pub(crate) events: Option<Events>,
     pub(crate) owned: OwnedTables,
+    pub(crate) generated_columns: GeneratedColumns,
     pub(crate) has_trials: bool,
     pub(crate) has_independent_partitions: bool,
 }
@@ -115,8 +125,10 @@ impl Instance {
             awaited_imports: BTreeSet::new(),
             skips: Skips::default(),
             collisions: Collisions::default(),
-            checked_inserts: Inserts::default(),
-            reported_sequences: BTreeSet::new(),
+            registered_feeds: BTreeSet::new(),
+            consumer: None,
+            hooks: Hooks::default(),
+            harmless_inserts: BTreeSet::new(),
             may_use_optional_locks: true,
             longest_steps: BTreeMap::new(),
             connect_timeout: Duration::ZERO,
@@ -141,7 +153,9 @@ impl Instance {
             cleans_up: false,
             imports_to_skip: Arc::default(),
             transactions_to_skip: Arc::default(),
+            events: None,
             owned: OwnedTables::default(),
+            generated_columns: GeneratedColumns::default(),
             has_trials: false,
             has_independent_partitions: false,
         }

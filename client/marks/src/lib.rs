@@ -35,8 +35,8 @@
 //! is in the database, and every instance refuses to go on with the partition, also after a
 //! restart, until an operator has repaired the row. No transaction is skipped or applied twice.
 //!
-//! Step 2 leaves out the transactions that are [`Skipped`], such as the bookkeeping of workers. The
-//! mark advances over them as over any other, and they never split an atomic group.
+//! Step 2 leaves out the transactions whose events the application has not [declared](Marks::declaring). The mark
+//! advances over them, unless the database knows their event from a newer release, and they never split an atomic group.
 //! It also leaves out the [`SkipTransactions`] that an operator has named.
 //!
 //! If the connection is lost during the commit, the batch is claimed again, which reveals whether
@@ -71,7 +71,9 @@ mod dialect;
 mod error;
 mod failure;
 mod generated;
+mod generated_columns;
 mod guard;
+mod hooks;
 mod instance;
 mod marks;
 mod observer;
@@ -85,7 +87,6 @@ mod progress;
 pub mod rows;
 mod schema;
 mod search_path;
-mod sequences;
 mod session;
 mod settings;
 mod skip_transactions;
@@ -99,7 +100,7 @@ mod triggers;
 
 pub use backend::Backend;
 pub use dialect::{Dialect, UnknownDialect};
-pub use error::{Error, Stale, describe_invalid_mark};
+pub use error::{DeclarationError, Error, Stale, describe_invalid_mark};
 pub use failure::{Failure, FailureKind, Severity};
 pub use guard::{Accepted, Admission, ForeignKeyRow, Guard, LogBypass, Refusal, WriteGuard};
 pub use marks::Marks;
@@ -111,7 +112,7 @@ pub use session::imports::SkipError;
 pub use session::position::Position;
 pub use session::watch::WATCH_AFTER;
 pub use skip_transactions::{SkipTransactions, SkipTransactionsError};
-pub use skipped::{Selection, Skipped, continuing_groups};
+pub use skipped::{Content, Selected, Selection, Skipped};
 pub use statement::Mode;
 pub use statement::{Layout, Purpose, Statement};
 pub use table::{TableName, TableNameError};

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use waltz_core_client::{DatabaseFact, LogFork, StoredFact};
+use waltz_core_client::{Backlog, DatabaseFact, Events, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::backend::Backend;
 use crate::dialect::Dialect;
 use crate::error::{Error, Stale};
+use crate::generated_columns::GeneratedColumns;
 use crate::guard::Guard;
 use crate::instance::Instance;
 use crate::operation::{Operation, Port};
@@ -21,7 +22,7 @@ use crate::session::apply::Applied;
 use crate::session::imports::{CONFIRMED, SkipError};
 use crate::session::position::Position;
 use crate::skip_transactions::SkipTransactions;
-use crate::skipped::{Selection, Skipped};
+use crate::skipped::{Content, Selected, Selection};
 use crate::trial::TrialOperation;
 
 /// A marks table as one instance of a service uses it. Clones share their state.
@@ -83,7 +84,23 @@ impl Marks {
         self
     }
 
-    /// Declares the tables that belong to the log. Comparisons and the checks then read only these tables.
+    /// Declares the events that the application applies. [`Self::position`] records them in the database.
+    #[must_use]
+    pub fn declaring(mut self, events: Events) -> Self {
+        self.instance.events = Some(events);
+        self
+    }
+
+    /// Names the columns, as `table.column`, and the sequences whose generated values don't fail a trial. Comparisons and
+    /// the checks leave these columns out.
+    #[must_use]
+    pub fn generating(mut self, columns: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.instance.generated_columns = GeneratedColumns::new(columns);
+        self
+    }
+
+    /// Declares the tables that belong to the log. A trial fails if its `apply` writes another table, and comparisons and
+    /// the checks read only these.
     #[must_use]
     pub fn owning(mut self, tables: OwnedTables) -> Self {
         self.instance.owned = tables;
@@ -111,6 +128,21 @@ impl Marks {
     /// Returns how many skips the mark has passed since the last call. An atomic group counts as one.
     pub fn take_skip_count(&self) -> u64 {
         std::mem::take(&mut self.instance.known().skips.uncounted)
+    }
+
+    /// Takes the client's report of the transactions whose after-commit hooks may have run already.
+    pub fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        self.instance.known().hooks.set_backlog(partition, backlog);
+    }
+
+    /// Returns for how many transactions [`Guard::request_commit`] has refused the hooks since the last call.
+    pub fn take_skipped_hook_count(&self) -> u64 {
+        std::mem::take(&mut self.instance.known().hooks.skipped)
+    }
+
+    /// The latest result of [`Self::identify`].
+    pub fn consumer(&self) -> Option<String> {
+        self.instance.known().consumer.clone()
     }
 
     /// The ids of the imports that [`Self::skipping_imports`] has named.
@@ -155,8 +187,14 @@ impl Marks {
         self.start(|mut session| async move { session.migrate(&definitions).await })
     }
 
-    /// Reads a partition's mark, and inserts its row if there is none. Later operations check the
-    /// row against the log that this one returns.
+    /// Returns the name of the consumer that holds back retention for this database. A clone of the database gets another
+    /// name, and a database in memory none.
+    pub fn identify<E: Send + 'static>(&self) -> Operation<Result<Option<String>, Error<E>>, E> {
+        self.start(|mut session| async move { session.identify_database().await })
+    }
+
+    /// Starts a feed: records the [declared](Self::declaring) events, reads the partition's mark, and inserts its row if
+    /// there is none. Later operations check the row against the log that this one returns.
     pub fn position<E: Send + 'static>(
         &self,
         partition: PartitionId,
@@ -255,25 +293,24 @@ impl Marks {
         first: TransactionId,
         count: NonZeroUsize,
     ) -> Operation<Applied<E>, E> {
-        self.apply_except(partition, first, count, Vec::new())
+        self.apply_selected(partition, first, count, Selection::default())
     }
 
-    /// Like [`Self::apply`], but only moves the mark over the `skipped` transactions. The indexes in steps refer to
-    /// the list of the other transactions, while `count` and [`Applied::count`] include the skipped ones.
+    /// Chooses the transactions of a batch that the application gets, given the [skipped imports](Self::skipped_imports).
     ///
     /// # Panics
-    /// When the offsets of `skipped` do not ascend.
-    pub fn apply_except<E: Send + 'static>(
+    /// When no events are [declared](Self::declaring).
+    pub fn select(
         &self,
-        partition: PartitionId,
-        first: TransactionId,
-        count: NonZeroUsize,
-        skipped: Vec<Skipped>,
-    ) -> Operation<Applied<E>, E> {
-        self.apply_selected(partition, first, count, Selection::without(skipped))
+        skipped_imports: &BTreeSet<String>,
+        contents: &[Content<'_>],
+    ) -> (Selection, Vec<Selected>) {
+        let events = self.instance.events.as_ref().expect("a driver declares its events first");
+        Selection::of(events, skipped_imports, contents)
     }
 
-    /// Like [`Self::apply_except`], for a batch that may have imported rows.
+    /// Like [`Self::apply`], but only moves the mark over the transactions that are not [selected](Self::select). The
+    /// indexes in steps refer to the selected ones, while `count` and [`Applied::count`] include all.
     pub fn apply_selected<E: Send + 'static>(
         &self,
         partition: PartitionId,
@@ -358,7 +395,8 @@ impl Marks {
         timeout: Option<Duration>,
     ) -> Reading<Comparison> {
         let gate = timeout.map(|timeout| (self.instance.gate.clone(), timeout));
-        let scope = scope.owned(self.owned()).owned(original.owned());
+        let generated = self.instance.generated_columns.names();
+        let scope = scope.owned(self.owned()).owned(original.owned()).ignore(generated);
         Reading::of_two(original.options(), self.options().clone(), scope, gate)
     }
 

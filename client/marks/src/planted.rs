@@ -72,4 +72,16 @@ waltz_protocol::planted_bugs! {
     SkipPartOfGroup,
     /// A trial applies and commits a transaction that is set to be skipped.
     TryNamedTransaction,
+    /// A batch passes an event that a newer release has declared.
+    PassNewerEvent,
+    /// A trial passes an event without asking whether a newer release has declared it.
+    TrialPassesNewerEvent,
+    /// A release starts with an event that its database has already passed.
+    DeclarePassedEvent,
+    /// After-commit hooks run for transactions that were committed before the feed started.
+    RunHooksOfBacklog,
+    /// After-commit hooks run for transactions that another instance may have applied on the database's earlier server.
+    RunHooksAfterServerChange,
+    /// A clone of a database advances the consumer of its original.
+    CloneSharesConsumer,
 }

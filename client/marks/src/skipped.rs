@@ -1,13 +1,15 @@
 //! The transactions of a batch that the application does not get, and how steps number the others.
 //!
-//! Skipped transactions, such as the bookkeeping of workers, still move the mark. So the state machine counts all
+//! Skipped transactions, such as those of other services, still move the mark. So the state machine counts all
 //! transactions of a batch, while the driver has loaded only those that the application gets.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
+use waltz_core_client::{Events, Treatment};
 use waltz_protocol::id::TransactionId;
 
-/// A transaction that [`Marks::apply_except`](crate::Marks::apply_except) neither loads nor passes to the application.
+/// A transaction that [`Marks::apply_selected`](crate::Marks::apply_selected) neither loads nor passes to the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Skipped {
     /// Its distance from the first transaction of the batch.
@@ -16,11 +18,31 @@ pub struct Skipped {
     pub group_continues: bool,
 }
 
+/// What [`Marks::select`](crate::Marks::select) has to know about a transaction.
+#[derive(Debug, Clone, Copy)]
+pub struct Content<'a> {
+    /// Its event.
+    pub event: Option<&'a str>,
+    /// The id of its import, if it is an imported row.
+    pub import: Option<&'a str>,
+    /// Whether the next transaction belongs to the same atomic group.
+    pub group_continues: bool,
+}
+
+/// A transaction that the application gets. Steps name it by its index among these.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Selected {
+    /// Its distance from the first transaction of the batch.
+    pub offset: usize,
+    /// Whether the application also gets a later member of its atomic group.
+    pub group_continues: bool,
+}
+
 /// Returns, for each transaction that the application gets, whether it also gets a later member of the same atomic
 /// group. An application may wait for a group's last member, which can be a skipped one.
 ///
 /// `group_continues` has an item for each transaction of the batch, including the `skipped`.
-pub fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool> {
+fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool> {
     let mut skipped = skipped.iter().rev().peekable();
     let mut flags = Vec::new();
     // A group that the batch cuts off is incomplete.
@@ -54,9 +76,46 @@ pub struct Selection {
     /// The offsets that [`SkipTransactions`](crate::SkipTransactions) leaves out. Unlike the `skipped`, they have indexes,
     /// because the driver does not know them.
     pub(crate) named: Vec<Range<usize>>,
+    /// The skipped transactions that another release might apply, each with its item of the declaration. A transaction
+    /// that has to stall has none.
+    passed: Vec<(usize, Option<String>)>,
 }
 
 impl Selection {
+    /// Selects the transactions with declared events, except the rows of the `skipped_imports`.
+    pub(crate) fn of(
+        events: &Events,
+        skipped_imports: &BTreeSet<String>,
+        contents: &[Content<'_>],
+    ) -> (Self, Vec<Selected>) {
+        let mut selection = Self::default();
+        let mut offsets = Vec::new();
+        for (offset, &Content { event, import, group_continues }) in contents.iter().enumerate() {
+            let is_present = import.is_some_and(|id| skipped_imports.contains(id));
+            match events.treatment(event) {
+                _ if is_present => {}
+                Treatment::Apply => {
+                    offsets.push(offset);
+                    continue;
+                }
+                Treatment::Hide => {}
+                Treatment::Pass => {
+                    selection.passed.push((offset, Some(event.unwrap_or(Events::NONE).to_owned())));
+                }
+                Treatment::Stall => selection.passed.push((offset, None)),
+            }
+            selection.skipped.push(Skipped { offset, group_continues });
+        }
+        // An import only groups its rows for speed.
+        let continuing =
+            Vec::from_iter(contents.iter().map(|it| it.group_continues && it.import.is_none()));
+        let selected = offsets.into_iter().zip(continuing_groups(&continuing, &selection.skipped));
+        let selected =
+            selected.map(|(offset, group_continues)| Selected { offset, group_continues });
+        let contents = contents.iter().map(|it| (it.event, it.import.is_some()));
+        (selection.with_contents(contents), selected.collect())
+    }
+
     /// Selects all transactions but the `skipped`.
     ///
     /// # Panics
@@ -102,6 +161,12 @@ impl Selection {
             .binary_search_by_key(&offset, |one| one.offset)
             .ok()
             .map(|found| self.skipped[found])
+    }
+
+    /// The transactions among `offsets` whose events the database has to allow passing. An operator's skip needs no event.
+    pub(crate) fn passed_in(&self, offsets: Range<usize>) -> Vec<(usize, Option<&str>)> {
+        let passed = self.passed.iter().map(|(offset, event)| (*offset, event.as_deref()));
+        passed.filter(|(at, _)| offsets.contains(at) && !self.has_named(&(*at..at + 1))).collect()
     }
 
     pub(crate) fn is_imported(&self, offset: usize) -> bool {

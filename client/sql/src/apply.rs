@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use waltz_client::{CallbackError, Transaction};
+use waltz_client::{CallbackError, Events, Transaction};
 
 use crate::connection::Connection;
 use crate::database::SqlDatabase;
@@ -12,8 +12,10 @@ use crate::database::SqlDatabase;
 /// An implementation must depend only on the transaction and the database, and have no other side effects. If the
 /// database transaction can't commit, the changes are rolled back and the method is called again.
 pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
-    /// Applies one committed transaction. It is not called for the records that
-    /// [`SqlOptions::skip`](crate::SqlOptions::skip) names, so ids can have gaps.
+    /// Declares the events that [`Self::apply`] handles, as in `Events::new(["deposited", "withdrawn"])`.
+    fn events(&self) -> Events;
+
+    /// Applies one committed transaction that has a [declared event](Self::events), or is an erasure or a repair.
     ///
     /// In a [trial](crate::SqlOptions::trials) it is called before the append, and its error fails the decision.
     ///
@@ -30,7 +32,7 @@ pub trait SqlApply<DB: SqlDatabase>: Send + Sync + 'static {
 
     /// Applies several consecutive transactions at once, for example with one statement to save round trips. The effect
     /// must equal that of [`Self::apply`] for each. Returning `false`, as the default does, rolls back any changes and
-    /// applies the transactions one by one. Skipped records are left out here too.
+    /// applies the transactions one by one. Undeclared events are left out here too.
     ///
     /// # Errors
     /// An error also rolls back the changes. The transactions are then applied one by one to find the one that fails.

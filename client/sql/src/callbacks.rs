@@ -13,13 +13,10 @@ use waltz_client::trial::{Trial, TrialSettings};
 #[cfg(feature = "entities")]
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, DatabaseFact, FeedStart, ImportStep, LogFork, Mark,
-    PartitionId, SkipRule, StoredFact, Transaction, TransactionId,
+    Backlog, CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart,
+    ImportStep, LogFork, Mark, PartitionId, StoredFact, Transaction, TransactionId,
 };
-use waltz_marks::{
-    Applied, Dialect, Marks, Operation, Options, Position, Selection, SkipError, Skipped,
-    continuing_groups,
-};
+use waltz_marks::{Applied, Content, Dialect, Marks, Operation, Options, Position, SkipError};
 
 use crate::apply::SqlApply;
 use crate::database::SqlDatabase;
@@ -51,6 +48,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// Like [`Self::new`], with options.
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
         let skips = options.skip_transactions.clone().with_environment();
+        let events = application.events();
+        let trials = options.trial_settings(&events, !application.read_model_kinds().is_empty());
         let mut marks = Marks::new(Options {
             table: options.table.clone(),
             explicit_begin: true,
@@ -64,11 +63,13 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
             ..Options::new(DB::DIALECT)
         })
         .joining_statements()
-        .skipping_imports(options.skip.imports.clone())
+        .declaring(events.clone())
+        .generating(&options.generated_columns)
+        .skipping_imports(options.skip_imports.clone())
         .skipping_transactions(skips.clone().unwrap_or_default())
         .owning(options.owned.clone())
         .cleaning_up();
-        if options.trials.is_some() {
+        if trials.is_some() {
             marks = marks.with_trials();
         }
         if options.has_independent_partitions {
@@ -82,6 +83,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
                 pools,
                 application,
                 options,
+                events,
+                trials,
                 marks,
                 invalid_variable: skips.err(),
                 writer,
@@ -220,8 +223,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     async fn apply_batch(&self, batch: &[Transaction]) -> (usize, Result<(), CallbackError>) {
         let imports = batch.iter().filter_map(Transaction::import_id).map(str::to_owned).collect();
-        let skip = match self.run(self.shared.marks.skipped_imports(imports)).await {
-            Ok(imports) => SkipRule { records: self.shared.options.skip.records, imports },
+        let skipped_imports = match self.run(self.shared.marks.skipped_imports(imports)).await {
+            Ok(imports) => imports,
             Err(SkipError::Marks(error)) => return (0, Err(callback_error(error))),
             Err(unconfirmed) => return (0, Err(unconfirmed.to_string().into())),
         };
@@ -230,26 +233,20 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
             let next = &batch[applied];
             let left = self.shared.marks.admit(next.partition(), next.id(), left).await;
             let rest = &batch[applied..applied + left.get()];
-            let mut selected = Vec::new();
-            let mut skipped = Vec::new();
-            for (offset, one) in rest.iter().enumerate() {
-                match skip.includes(one.event(), one.import_id()) {
-                    true => {
-                        skipped.push(Skipped { offset, group_continues: one.group_continues() })
-                    }
-                    false => selected.push((one, one.id())),
-                }
-            }
-            let continuing: Vec<_> =
-                rest.iter().map(|one| one.group_continues() && one.import_id().is_none()).collect();
-            let continuing = continuing_groups(&continuing, &skipped);
-            for next in (1..selected.len()).rev().filter(|next| continuing[next - 1]) {
+            let contents = Vec::from_iter(rest.iter().map(|one| Content {
+                event: one.event(),
+                import: one.import_id(),
+                group_continues: one.group_continues(),
+            }));
+            let (selection, chosen) = self.shared.marks.select(&skipped_imports, &contents);
+            // Each transaction comes with the last one of its group that the application gets.
+            let mut selected =
+                Vec::from_iter(chosen.iter().map(|it| (&rest[it.offset], rest[it.offset].id())));
+            for next in (1..selected.len()).rev().filter(|next| chosen[next - 1].group_continues) {
                 selected[next - 1].1 = selected[next].1;
             }
             let partition = rest[0].partition();
             let first = rest[0].id();
-            let contents = rest.iter().map(|one| (one.event(), one.import_id().is_some()));
-            let selection = Selection::without(skipped).with_contents(contents);
             #[cfg(feature = "entities")]
             let selection =
                 selection.with_repairs(repairs_of_resolved(rest.iter().map(Transaction::event)));
@@ -264,10 +261,25 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         (applied, Ok(()))
     }
 
+    fn events(&self) -> Option<Events> {
+        Some(self.shared.events.clone())
+    }
+
+    async fn identify_database(&self) -> Result<Option<String>, CallbackError> {
+        self.run(self.shared.marks.identify()).await.map_err(callback_error)
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        self.shared.marks.on_backlog(partition, backlog);
+    }
+
+    fn take_skipped_hook_count(&self) -> u64 {
+        self.shared.marks.take_skipped_hook_count()
+    }
+
     fn trials(&self) -> Option<TrialSettings> {
-        let Shared { options, is_attached, .. } = &*self.shared;
-        is_attached.store(true, Ordering::Relaxed);
-        Some(TrialSettings { service: options.trials.clone()?, skip: options.skip.clone() })
+        self.shared.is_attached.store(true, Ordering::Relaxed);
+        self.shared.trials.clone()
     }
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {

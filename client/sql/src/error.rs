@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use waltz_client::errors::DatabaseWentBack;
+use waltz_client::errors::{DatabaseWentBack, NotYetKnown};
 use waltz_client::{CallbackError, CreationId, Mark, PartitionId, TransactionId};
-use waltz_marks::{Refusal, describe_invalid_mark};
+use waltz_marks::{DeclarationError, Refusal, describe_invalid_mark};
 
 /// Why a database could not be brought up to date. Like the application's own errors, it is passed unchanged to
 /// [`SqlApply::uncaught_exception`](crate::SqlApply::uncaught_exception).
@@ -94,6 +94,9 @@ pub enum SqlError {
         /// The value in the marks table.
         stored: String,
     },
+    /// A transaction or the database contradicts the declared events, tables or generated columns.
+    #[error(transparent)]
+    Declaration(DeclarationError),
     /// A transaction id does not fit a `BIGINT`.
     #[error("partition {partition}: transaction {id} is too large for the marks table")]
     TooLarge {
@@ -118,6 +121,7 @@ pub(crate) fn callback_error(error: MarksError) -> CallbackError {
     match error {
         MarksError::Application { cause: Cause::Application(error), .. }
         | MarksError::Database { cause: Cause::Application(error), .. } => error,
+        _ if error.is_left_to_newer() => NotYetKnown::new(sql_error(error)).into(),
         _ if error.went_back() => DatabaseWentBack::new(sql_error(error)).into(),
         _ => sql_error(error).into(),
     }
@@ -152,6 +156,7 @@ pub(crate) fn sql_error(error: MarksError) -> SqlError {
         }
         MarksError::InvalidMark { partition, stored } => SqlError::NotAMark { partition, stored },
         MarksError::InvalidLog { partition, stored } => SqlError::NotALog { partition, stored },
+        MarksError::Declaration(error) => SqlError::Declaration(error),
         MarksError::TooLarge { partition, id } => SqlError::TooLarge { partition, id },
     }
 }

@@ -9,8 +9,9 @@
 //! - Each batch is applied in one database transaction. It locks the row if the mark directly precedes the
 //!   batch, [applies](SqlApply::apply) each transaction, and advances the mark. Transactions that another instance has
 //!   applied are skipped. [`waltz_marks`] implements these rules, also for the Python and Java clients.
-//! - The mark advances over the bookkeeping of workers, which the application does not get. [`SqlOptions::skip`] can
-//!   hide timers and messages too. Erasures and repairs are always applied.
+//! - The application gets the events that it [declares](SqlApply::events), and erasures and repairs. An instance waits at
+//!   an event that only a newer release declares.
+//! - The client registers a consumer for the database, so retention keeps what the database has not applied.
 //! - Lost connections, deadlocks and serialization failures are retried with backoff. If the outcome of a commit is
 //!   unknown, the stored mark reveals it.
 //! - If the application fails, its changes are rolled back, [`SqlApply::uncaught_exception`] gets the error, and the
@@ -27,15 +28,15 @@
 //!
 //! A service that decides on entities passes a `ReadModel` instead of its own [`SqlApply`].
 //!
-//! With [`SqlOptions::trials`], a decision is applied before it is appended, so a value that a table refuses fails one
-//! call instead of stalling the partition. Without trials, each batch is serializable.
+//! A decision is applied in a [trial](SqlOptions::trials) before it is appended, so a value that a table refuses fails
+//! one call instead of stalling the partition.
 //!
 //! # PostgreSQL
 //!
 #![cfg_attr(feature = "postgres", doc = "```no_run")]
 #![cfg_attr(not(feature = "postgres"), doc = "```ignore")]
 //! use waltz_client::errors::CallbackError;
-//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::{Client, ClientConfig, Events, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, Postgres, PgPool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!
@@ -43,6 +44,10 @@
 //! struct Words;
 //!
 //! impl SqlApply<Postgres> for Words {
+//!     fn events(&self) -> Events {
+//!         Events::new(["said"])
+//!     }
+//!
 //!     async fn apply(
 //!         &self,
 //!         transaction: &Transaction,
@@ -83,7 +88,7 @@
 #![cfg_attr(feature = "mysql", doc = "```no_run")]
 #![cfg_attr(not(feature = "mysql"), doc = "```ignore")]
 //! use waltz_client::errors::CallbackError;
-//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::{Client, ClientConfig, Events, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, MySql, MySqlPool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!
@@ -91,6 +96,10 @@
 //! struct Words;
 //!
 //! impl SqlApply<MySql> for Words {
+//!     fn events(&self) -> Events {
+//!         Events::new(["said"])
+//!     }
+//!
 //!     async fn apply(
 //!         &self,
 //!         transaction: &Transaction,
@@ -125,7 +134,7 @@
 #![cfg_attr(feature = "sqlite", doc = "```no_run")]
 #![cfg_attr(not(feature = "sqlite"), doc = "```ignore")]
 //! use waltz_client::errors::CallbackError;
-//! use waltz_client::{Client, ClientConfig, Transaction, Utf8};
+//! use waltz_client::{Client, ClientConfig, Events, Transaction, Utf8};
 //! use waltz_sql::sqlx::{self, Sqlite, SqlitePool};
 //! use waltz_sql::{Connection, SqlApply, SqlCallbacks};
 //!
@@ -133,6 +142,10 @@
 //! struct Words;
 //!
 //! impl SqlApply<Sqlite> for Words {
+//!     fn events(&self) -> Events {
+//!         Events::new(["said"])
+//!     }
+//!
 //!     async fn apply(
 //!         &self,
 //!         transaction: &Transaction,
@@ -209,5 +222,8 @@ pub use query::ReadQuery;
 pub use read_model::{ApplyChange, ReadModel};
 pub use reader::Reader;
 pub use sqlx;
+pub use waltz_client::Events;
 pub use waltz_marks::rows::{Cause, Comparison, Difference, RehearsalError, RowsError, Scope};
-pub use waltz_marks::{SkipTransactions, SkipTransactionsError, TableName, TableNameError};
+pub use waltz_marks::{
+    DeclarationError, SkipTransactions, SkipTransactionsError, TableName, TableNameError,
+};

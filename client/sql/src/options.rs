@@ -1,9 +1,11 @@
-//! `SqlOptions`: trials, the name of the marks table, batch limits, the retry timeout and the records to skip.
+//! `SqlOptions`: trials, the name of the marks table, batch limits, the retry timeout and the tables of the log.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use waltz_client::{SkipRecords, SkipRule};
+use waltz_client::Events;
+use waltz_client::trial::TrialSettings;
 use waltz_marks::{Dialect, Options, OwnedTables, SkipTransactions, TableName};
 
 /// Options for [`SqlCallbacks`](crate::SqlCallbacks).
@@ -23,13 +25,20 @@ pub struct SqlOptions {
     pub(crate) max_transactions: NonZeroUsize,
     pub(crate) max_bytes: usize,
     pub(crate) patience: Duration,
-    pub(crate) skip: SkipRule,
+    pub(crate) skip_imports: BTreeSet<String>,
     pub(crate) skip_transactions: SkipTransactions,
     pub(crate) owned: OwnedTables,
+    pub(crate) generated_columns: Vec<String>,
     pub(crate) allows_transaction_pooling: bool,
-    /// The name of the service, if trials are on.
-    pub(crate) trials: Option<String>,
+    trials: Trials,
     pub(crate) has_independent_partitions: bool,
+}
+
+#[derive(Debug, Clone)]
+enum Trials {
+    Default,
+    Named(String),
+    Off,
 }
 
 impl Default for SqlOptions {
@@ -42,20 +51,36 @@ impl Default for SqlOptions {
             max_transactions,
             max_bytes,
             patience: timeout,
-            skip: SkipRule::default(),
+            skip_imports: BTreeSet::new(),
             skip_transactions: SkipTransactions::default(),
             owned: OwnedTables::default(),
+            generated_columns: Vec::new(),
             allows_transaction_pooling: false,
-            trials: None,
+            trials: Trials::Default,
             has_independent_partitions: false,
         }
     }
 }
 
 impl SqlOptions {
-    /// Tries each decision before it is appended; off by default. All instances of a service pass the same name.
+    /// Returns `None` if trials are off.
+    pub(crate) fn trial_settings(
+        &self,
+        events: &Events,
+        is_read_model: bool,
+    ) -> Option<TrialSettings> {
+        let service = match &self.trials {
+            Trials::Default if !is_read_model => events.service_name(),
+            Trials::Named(service) => service.clone(),
+            _ => return None,
+        };
+        Some(TrialSettings { service, events: events.clone() })
+    }
+
+    /// Names the service's trials. The default name follows from the [events](crate::SqlApply::events), so only two
+    /// services that apply the same events need names. All instances of a service pass the same one.
     ///
-    /// The waiting decisions of a partition then run one after another in one database transaction, in which their
+    /// In a trial, the waiting decisions of a partition run one after another in one database transaction, in which their
     /// records are [applied](crate::SqlApply::apply) at once. If that fails, only the decision's caller gets the error,
     /// and nothing of the decision is appended. Decisions have to use [`SqlCallbacks::read`](crate::SqlCallbacks::read).
     ///
@@ -68,7 +93,15 @@ impl SqlOptions {
     pub fn trials(mut self, service: impl Into<String>) -> Self {
         let service = service.into();
         assert!(!service.is_empty(), "`trials` needs the name of the service, such as \"bank\"");
-        self.trials = Some(service);
+        self.trials = Trials::Named(service);
+        self
+    }
+
+    /// Turns [trials](Self::trials) off. Decisions then run in parallel, each in a snapshot, and a transaction that
+    /// `apply` fails for stalls its partition. A read model never needs this.
+    #[must_use]
+    pub fn without_trials(mut self) -> Self {
+        self.trials = Trials::Off;
         self
     }
 
@@ -110,14 +143,6 @@ impl SqlOptions {
         self
     }
 
-    /// Sets which of Waltz's own records the application does not get; [`SkipRecords::Bookkeeping`] by default. An
-    /// application that uses timers or messages usually wants [`SkipRecords::Workers`].
-    #[must_use]
-    pub fn skip(mut self, records: SkipRecords) -> Self {
-        self.skip.records = records;
-        self
-    }
-
     /// Names transactions that the application does not get, such as a mistyped one that it fails to apply. The report of a
     /// stall shows the value. Later decisions ignore a skipped transaction, and every rebuild needs the same values.
     ///
@@ -128,11 +153,20 @@ impl SqlOptions {
         self
     }
 
-    /// Names the tables that belong to the log, such as `orders` or `sales.orders`. Comparisons and the checks then read only
-    /// these tables. Waltz can't see the application's other connections, so use database roles to refuse their writes.
+    /// Names the tables that belong to the log, such as `orders` or `sales.orders`. A trial then fails if `apply` writes
+    /// another table, and comparisons and the checks read only these. Waltz can't see the application's other connections,
+    /// so use database roles to refuse their writes.
     #[must_use]
     pub fn owned_tables(mut self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         self.owned = OwnedTables::new(names);
+        self
+    }
+
+    /// Names the columns, such as `audit.id`, and the sequences whose values the database may generate in `apply`. Nothing
+    /// may refer to such a value, because a rebuild generates another one. Any other generated key fails its trial.
+    #[must_use]
+    pub fn generated_columns(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.generated_columns = names.into_iter().map(Into::into).collect();
         self
     }
 
@@ -148,7 +182,7 @@ impl SqlOptions {
     /// database must have this option before the import begins. An empty database and a rebuild apply the import anyway.
     #[must_use]
     pub fn skip_import(mut self, id: impl Into<String>) -> Self {
-        self.skip.imports.insert(id.into());
+        self.skip_imports.insert(id.into());
         self
     }
 }

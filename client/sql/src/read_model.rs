@@ -5,7 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use waltz_client::untyped_entities::{ChangeRun, changes_of_resolved};
-use waltz_client::{CallbackError, Entity, Json, Serializer, Transaction, partition_of};
+use waltz_client::{CallbackError, Entity, Events, Json, Serializer, Transaction, partition_of};
 
 use crate::apply::SqlApply;
 use crate::connection::Connection;
@@ -95,6 +95,10 @@ impl<DB: SqlDatabase> ReadModel<DB> {
 }
 
 impl<DB: SqlDatabase> SqlApply<DB> for ReadModel<DB> {
+    fn events(&self) -> Events {
+        Events::of_read_model()
+    }
+
     async fn apply(
         &self,
         transaction: &Transaction,

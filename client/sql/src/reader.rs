@@ -56,6 +56,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         &self,
         builder: &mut TransactionBuilder,
     ) -> Result<Reader<DB>, CallbackError> {
+        builder.note_database_read();
         let Some((trial, lease)) = self.shared().trial_of(builder) else {
             return Ok(Reader(Source::Snapshot(self.open_snapshot(builder).await?)));
         };

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
-use waltz_client::TransactionBuilder;
-use waltz_client::trial::Trial;
+use waltz_client::trial::{Trial, TrialSettings};
+use waltz_client::{Events, TransactionBuilder};
 use waltz_marks::{Marks, SkipTransactionsError};
 
 use crate::database::SqlDatabase;
@@ -18,6 +18,9 @@ pub(crate) struct Shared<DB: SqlDatabase, A> {
     pub(crate) pools: Arc<Pools<DB>>,
     pub(crate) application: A,
     pub(crate) options: SqlOptions,
+    pub(crate) events: Events,
+    /// `None` if trials are off.
+    pub(crate) trials: Option<TrialSettings>,
     pub(crate) marks: Marks,
     /// The constructor can't fail, so an invalid variable fails the first use instead.
     pub(crate) invalid_variable: Option<SkipTransactionsError>,
@@ -42,7 +45,7 @@ impl<DB: SqlDatabase, A> Shared<DB, A> {
 
     /// Whether trials are on, but no client knows that.
     pub(crate) fn are_trials_hidden(&self) -> bool {
-        self.options.trials.is_some() && !self.is_attached.load(Ordering::Relaxed)
+        self.trials.is_some() && !self.is_attached.load(Ordering::Relaxed)
     }
 
     /// Takes the writer lock, if the database needs one. Hold the guard while writing.

@@ -26,8 +26,8 @@ use crate::watchdog::Watchdog;
 
 const IN_TRIAL: &str = "`SqlCallbacks::snapshot` can't be used in a trial, because its connection would not see the \
     earlier decisions. Call `SqlCallbacks::read` instead, which works with and without trials";
-const HIDDEN: &str = "this database has `SqlOptions::trials`, but its client does not run trials. Callbacks that wrap \
-    `SqlCallbacks` have to forward `trials` and `run_trial`";
+const HIDDEN: &str = "this database has trials, but its client does not run them. Callbacks that wrap `SqlCallbacks` \
+    have to forward `trials` and `run_trial`, or else set `SqlOptions::without_trials`";
 
 /// The check of a snapshot that has ended before its decision.
 type EarlyCheck = Mutex<Option<JoinHandle<Result<(), Stale>>>>;
@@ -73,8 +73,8 @@ impl<DB: SqlDatabase> Drop for Snapshot<DB> {
 impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     /// Opens a read transaction for a context, on a connection from the pool. All reads in it see one snapshot, whose
     /// mark is passed to [`TransactionBuilder::computed_at`]. The context's locks are therefore checked against the
-    /// state that it read, even if the database fails over to a lagging replica. With
-    /// [trials](crate::SqlOptions::trials), decisions have to use [`Self::read`] instead.
+    /// state that it read, even if the database fails over to a lagging replica. This needs
+    /// [`without_trials`](crate::SqlOptions::without_trials); otherwise decisions have to use [`Self::read`].
     ///
     /// If a migration changes any definition before the context returns, its result is discarded and it is executed again.
     /// On PostgreSQL that check reads the whole catalog, while [`Self::read`] examines only the tables that were used.
@@ -111,6 +111,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
         if self.shared().trial_of(builder).is_some() {
             return Err(IN_TRIAL.into());
         }
+        builder.note_database_read();
         let mut snapshot = self.open_snapshot(builder).await?;
         Ok(snapshot.transaction.take().expect("the snapshot was just opened"))
     }

@@ -139,6 +139,29 @@ impl Client {
         Ok(())
     }
 
+    /// Moves a consumer forwards or backwards, and registers it if necessary.
+    pub(crate) async fn set_consumer(
+        &self,
+        partition: PartitionId,
+        consumer: &str,
+        mark: Mark,
+        log: Option<CreationId>,
+    ) -> Result<(), OperateError> {
+        let mut back_from = None;
+        loop {
+            let consumer = consumer.to_owned();
+            let set = OperatorRequest::SetConsumer { partition, consumer, mark, log, back_from };
+            match self.send_request(set).await {
+                Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, .. }))
+                    if back_from != Some(applied) =>
+                {
+                    back_from = Some(applied);
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Moves a consumer forwards, and registers it if necessary.
     pub(crate) async fn advance(
         &self,

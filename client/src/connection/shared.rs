@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::{Notify, watch};
-use waltz_core_client::ClientMachine;
+use waltz_core_client::{ClientMachine, Events};
 use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
 use crate::connection::channel::permits::{CallPermits, Taken};
+use crate::connection::database_hold::DatabaseHold;
 use crate::connection::entity_client::EntityClient;
-use crate::connection::lock_names::LockNames;
 use crate::connection::mark_checks::MarkChecks;
 use crate::connection::telemetry::Telemetry;
 use crate::connection::trial_delays::TrialDelays;
@@ -33,6 +33,9 @@ pub(crate) struct Shared {
     pub(crate) has_trials: AtomicBool,
     /// The kinds of entities of which the callbacks are a read model. It is set before the driver starts.
     pub(crate) read_model_kinds: OnceLock<Vec<String>>,
+    /// The declaration of the callbacks, if they are a database integration. It is set before the driver starts.
+    pub(crate) events: OnceLock<Events>,
+    pub(crate) database_hold: DatabaseHold,
     pub(crate) entity_client: EntityClient,
     /// The applied mark of each mounted partition.
     pub(crate) marks: HighWaterMarks,
@@ -41,7 +44,6 @@ pub(crate) struct Shared {
     pub(crate) trial_delays: TrialDelays,
     /// The name that the application has chosen for its stall reports.
     pub(crate) service_name: watch::Sender<Option<String>>,
-    pub(crate) lock_names: LockNames,
     pub(crate) mark_checks: MarkChecks,
     /// Wakes tasks that wait for a transaction to be applied.
     pub(crate) progress: ProgressSignals,
@@ -72,12 +74,13 @@ impl Shared {
             spent: AtomicBool::new(false),
             has_trials: AtomicBool::new(false),
             read_model_kinds: OnceLock::new(),
+            events: OnceLock::new(),
+            database_hold: DatabaseHold::default(),
             entity_client: EntityClient::default(),
             marks: HighWaterMarks::default(),
             standstills: Stalls::default(),
             trial_delays: TrialDelays::default(),
             service_name: watch::Sender::new(None),
-            lock_names: LockNames::default(),
             mark_checks: MarkChecks::default(),
             progress: ProgressSignals::default(),
             monitor: Monitor::default(),

@@ -32,6 +32,7 @@ pub(crate) enum Count {
     AppliedBytes,
     ApplyFailures,
     Skips,
+    SkippedHooks,
     ConnectionsOpened,
     ConnectionsFailed,
     Trials,
@@ -121,6 +122,13 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         counts(
             "waltz_client_skipped_transactions_total",
             "Transactions that the database skipped because an operator has named them; an atomic group counts as one",
+        ),
+    ),
+    (
+        Count::SkippedHooks,
+        counts(
+            "waltz_client_skipped_hooks_total",
+            "Transactions whose after-commit hooks were skipped, because they may have run before",
         ),
     ),
     (

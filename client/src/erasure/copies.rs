@@ -17,6 +17,7 @@
 
 use std::collections::BTreeSet;
 
+use waltz_core_client::EventKind;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
 
@@ -27,7 +28,6 @@ use super::store::{BATCH, put_all};
 use super::{ERASED_EVENT, KeyStore, TOMBSTONE, Vault, VaultError, directory};
 use crate::reading::history::HistoryOptions;
 use crate::reading::search::History;
-use crate::values::event_kind::EventKind;
 use crate::values::transaction::Transaction;
 
 /// An operator sets this entry of a scope to [`TRUSTED`], to declare that erasures need not reach other scopes. The

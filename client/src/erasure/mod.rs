@@ -60,6 +60,9 @@ pub(crate) const CONSUMER: &str = waltz_protocol::cluster::ERASURE_CONSUMER;
 const TOMBSTONE: &str = "erased";
 const BLINDING: &str = "blinding";
 const LONGEST_ID: usize = 256;
+const UNHANDLED_ERASURES: &str = "`decrypt` is refused, because nothing would erase the decrypted values in this client's \
+    database. Declare the event \"waltz-erased\", and delete the person's values when `apply` gets it. If the database \
+    stores only encrypted values, declare \"waltz-erased:ignored\"";
 
 /// Why a call of a [`Vault`] failed. Every call can be repeated safely.
 #[derive(Debug, Error)]
@@ -219,6 +222,9 @@ impl<S: KeyStore> Vault<S> {
         &self,
         encrypted: &[Option<impl AsRef<str>>],
     ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
+        if self.client.shared.events.get().is_some_and(|events| !events.names_erasures()) {
+            return Err(VaultError::Invalid(UNHANDLED_ERASURES.to_owned()));
+        }
         let tokens = validate(encrypted, |text| {
             let Some(text) = text else { return Ok(None) };
             let token = Token::parse(text.as_ref())?;

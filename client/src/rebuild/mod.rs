@@ -13,7 +13,6 @@ use waltz_protocol::cluster::MAX_CONSUMER_NAME;
 use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{OperatorRefusal, OperatorRequest};
 use waltz_runtime::Runtime;
 
 use crate::connection::client::Client;
@@ -206,6 +205,7 @@ impl Rebuild {
         let client =
             Client::connect_with(runtime, unmounted, callbacks.clone(), Telemetry::silent())
                 .await?;
+        client.shared.database_hold.declare_rebuild();
         let catch_up = match options.is_replay {
             true => CatchUp::until_now(client.clone()),
             false => CatchUp::following(client.clone()),
@@ -246,6 +246,23 @@ impl Rebuild {
         partitions: &[PartitionId],
         RebuildOptions { name, adopts, is_replay }: &RebuildOptions,
     ) -> Result<(), RebuildError> {
+        let fact = DatabaseFact::RebuildOwner;
+        let own = stable_hash(name.bytes());
+        let refusal = |partition| match is_replay {
+            true => RebuildError::DatabaseInUse { partition },
+            false => RebuildError::MarksInUse { name: name.clone(), partition },
+        };
+        // Starting a feed records the declared events, which must not happen to the serving database's marks.
+        for &partition in partitions.iter().filter(|_| !adopts && callbacks.events().is_some()) {
+            let mark = callbacks.stored_mark(partition).await.map_err(RebuildError::Database)?;
+            if mark.is_some_and(|mark| mark != Mark::NONE) {
+                let owner = callbacks.read_fact(&fact).await.map_err(RebuildError::Database)?;
+                if *is_replay || owner != StoredFact::Value(own) {
+                    return Err(refusal(partition));
+                }
+                break;
+            }
+        }
         let mut used = None;
         for &partition in partitions {
             let stored = callbacks.feed_start(partition).await.map_err(RebuildError::Database)?;
@@ -258,12 +275,8 @@ impl Rebuild {
         }
         let Some(&first) = partitions.first().filter(|_| !adopts) else { return Ok(()) };
         if let Some(partition) = used.filter(|_| *is_replay) {
-            return Err(RebuildError::DatabaseInUse { partition });
+            return Err(refusal(partition));
         }
-        let in_use =
-            || RebuildError::MarksInUse { name: name.clone(), partition: used.unwrap_or(first) };
-        let fact = DatabaseFact::RebuildOwner;
-        let own = stable_hash(name.bytes());
         let owner = match callbacks.stored_mark(first).await.map_err(RebuildError::Database)? {
             Some(_) => callbacks.read_fact(&fact).await.map_err(RebuildError::Database)?,
             None => StoredFact::Unsupported,
@@ -276,30 +289,20 @@ impl Rebuild {
                 callbacks.record_fact(&fact, own).await.map_err(RebuildError::Database)
             }
             StoredFact::Unsupported if used.is_none() || has_hold => Ok(()),
-            _ => Err(in_use()),
+            _ => Err(refusal(used.unwrap_or(first))),
         }
     }
 
     /// Moves the hold forwards or backwards: the copy may have been emptied or restored since the hold was set.
     async fn hold(&mut self, partition: PartitionId, mark: Mark) -> Result<(), OperateError> {
-        let mut back_from = None;
-        while self.held.get(&partition) != Some(&mark) {
-            let consumer = self.consumer.clone();
-            let set =
-                OperatorRequest::SetConsumer { partition, consumer, mark, log: None, back_from };
-            match self.client.send_request(set).await {
-                Ok(()) => _ = self.held.insert(partition, mark),
-                Err(OperateError::Refused(OperatorRefusal::ConsumerAt { applied, .. }))
-                    if back_from != Some(applied) =>
-                {
-                    if self.client.planted.has(ClientBug::RebuildHoldNeverGoesBack) {
-                        break;
-                    }
-                    back_from = Some(applied);
-                }
-                Err(error) => return Err(error),
-            }
+        if self.held.get(&partition) == Some(&mark) {
+            return Ok(());
         }
+        match self.client.planted.has(ClientBug::RebuildHoldNeverGoesBack) {
+            true => self.client.advance(partition, self.consumer.clone(), mark, None).await?,
+            false => self.client.set_consumer(partition, &self.consumer, mark, None).await?,
+        }
+        self.held.insert(partition, mark);
         Ok(())
     }
 

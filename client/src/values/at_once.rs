@@ -1,7 +1,7 @@
 //! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
 
 use tokio::sync::Semaphore;
-use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
+use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::callbacks::{ClientCallbacks, ImportStep};
@@ -119,6 +119,23 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
 
     fn take_skip_count(&self) -> u64 {
         self.callbacks.take_skip_count()
+    }
+
+    fn events(&self) -> Option<Events> {
+        self.callbacks.events()
+    }
+
+    async fn identify_database(&self) -> Result<Option<String>, CallbackError> {
+        let _turn = self.turns.acquire().await?;
+        self.callbacks.identify_database().await
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        self.callbacks.on_backlog(partition, backlog);
+    }
+
+    fn take_skipped_hook_count(&self) -> u64 {
+        self.callbacks.take_skipped_hook_count()
     }
 
     fn trials(&self) -> Option<TrialSettings> {

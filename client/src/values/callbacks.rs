@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use waltz_core_client::{DatabaseFact, FeedStart, LogFork, Start, StoredFact};
+use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::error::{CallbackError, FeedError};
@@ -218,6 +218,32 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// Returns how many of an operator's skips the database has passed since the last call. Database integrations implement
     /// this for the client's metrics, and callbacks that wrap one should forward it.
     fn take_skip_count(&self) -> u64 {
+        0
+    }
+
+    /// Returns the events that the database has declared. The client then refuses a decision that appends another event,
+    /// or that reads the database without a lock. Database integrations implement this and the next three methods, and
+    /// callbacks that wrap one have to forward them.
+    fn events(&self) -> Option<Events> {
+        None
+    }
+
+    /// Returns the name of the consumer that the client registers and advances for the database, if it needs one. It is
+    /// called when the first feed starts, and then every 30 s.
+    fn identify_database(
+        &self,
+    ) -> impl Future<Output = Result<Option<String>, CallbackError>> + Send {
+        async { Ok(None) }
+    }
+
+    /// Tells the database, before it applies, which transactions may have had their after-commit hooks already. This must
+    /// not block.
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        let _ = (partition, backlog);
+    }
+
+    /// Returns for how many transactions the database has skipped the hooks since the last call.
+    fn take_skipped_hook_count(&self) -> u64 {
         0
     }
 

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
-use waltz_core_client::{CallLimits, Conflict, Draft, InDoubt};
+use waltz_core_client::{CallLimits, Conflict, Draft, Events, InDoubt};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::{LockId, LockKind, Tag};
 use waltz_protocol::query::Query;
 use waltz_protocol::record::ReservedLabel;
 
+use crate::values::decision_rules;
 use crate::values::envelope::CANCELLATION;
 use crate::values::error::{AppendError, CallbackError, SubmitError};
 use crate::values::final_checks::{Checking, FinalChecks};
@@ -158,6 +159,9 @@ pub struct TransactionBuilder {
     pub(crate) time_left: Option<Duration>,
     pub(crate) trial: Option<Trial>,
     pub(crate) is_submitted: bool,
+    /// The declaration of the client's database, if this is the application's own decision.
+    pub(crate) events: Option<Events>,
+    has_read_database: bool,
     pub(crate) draft: Draft,
 }
 
@@ -183,6 +187,8 @@ impl TransactionBuilder {
             time_left: None,
             trial: None,
             is_submitted: false,
+            events: None,
+            has_read_database: false,
             draft,
         }
     }
@@ -196,6 +202,7 @@ impl TransactionBuilder {
             trial,
             time_left: self.time_left,
             is_submitted: self.is_submitted,
+            events: self.events.clone(),
             ..Self::new(self.partition, self.high_water_mark)
         }
     }
@@ -236,6 +243,12 @@ impl TransactionBuilder {
     #[doc(hidden)]
     pub fn is_submitted(&self) -> bool {
         self.is_submitted
+    }
+
+    /// Notes that the decision has read the client's database, so that it has to name a lock. For database integrations.
+    #[doc(hidden)]
+    pub fn note_database_read(&mut self) {
+        self.has_read_database = true;
     }
 
     /// Declares the mark of the state that the context has read. Read the mark and the state in the same database
@@ -386,7 +399,11 @@ pub(crate) async fn compute<C: TransactionContext>(
 ) -> (Result<Option<Built>, CallbackError>, Vec<RequestName>) {
     let wanted =
         builder.checks.share().supervise(std::pin::pin!(context.execute(&mut builder))).await;
-    let wanted = builder.checks.run(wanted).await;
+    let mut wanted = builder.checks.run(wanted).await;
+    if let (Ok(true), Some(events)) = (&wanted, &builder.events) {
+        wanted =
+            decision_rules::check(events, &builder.draft, builder.has_read_database).map(|()| true);
+    }
     let names = std::mem::take(&mut builder.names);
     names.iter().for_each(|name| _ = builder.write_lock(name.lock));
     (wanted.and_then(|wanted| wanted.then(|| builder.finish()).transpose()), names)
@@ -400,6 +417,8 @@ pub struct AppendRequest {
     pub(crate) limits: CallLimits,
     /// The first label that could not be set. A request with one is refused.
     pub(crate) reserved_label: Option<ReservedLabel>,
+    /// Whether the caller handles an inexact conflict itself.
+    pub(crate) accepts_inexact: bool,
 }
 
 impl AppendRequest {
@@ -488,6 +507,8 @@ impl AppendRequest {
 
     /// Sets the mark of the state from which the record was computed. Write and read locks are checked against it, so an
     /// append that has one of the application's is refused without a mark.
+    ///
+    /// The mark may be of any age. With [`Mark::NONE`], the append commits only if its locks were never changed.
     #[must_use]
     pub fn at(mut self, mark: Mark) -> Self {
         self.at = Some(mark);
@@ -500,6 +521,11 @@ impl AppendRequest {
     pub fn retries(mut self, retries: u32) -> Self {
         self.limits.retries = Some(retries);
         self
+    }
+
+    /// Has an inexact conflict returned, instead of searching the log while later appends wait.
+    pub(crate) fn accepting_inexact(self) -> Self {
+        Self { accepts_inexact: true, ..self }
     }
 
     /// Fails if the request can't be appended on its own.

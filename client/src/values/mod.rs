@@ -7,10 +7,10 @@ pub(crate) mod callbacks;
 #[doc(hidden)]
 pub mod classify;
 pub(crate) mod context;
+pub(crate) mod decision_rules;
 #[cfg(feature = "workers")]
 pub(crate) mod envelope;
 pub(crate) mod error;
-pub(crate) mod event_kind;
 pub(crate) mod final_checks;
 pub(crate) mod import_labels;
 pub(crate) mod marks;

@@ -98,4 +98,8 @@ waltz_protocol::planted_bugs! {
     HoldMarkWithoutLog,
     /// A decision joins a trial whose snapshot is older than its submission.
     JoinOlderSnapshot,
+    /// A serving database registers no consumer.
+    DatabaseWithoutHold,
+    /// A serving database keeps its consumer ahead of its mark after it has lost transactions.
+    DatabaseHoldNeverGoesBack,
 }

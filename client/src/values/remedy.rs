@@ -5,16 +5,13 @@
 
 use std::fmt;
 
+use waltz_core_client::EventKind;
 use waltz_protocol::id::TransactionId;
-
-use crate::values::event_kind::EventKind;
 
 /// Nodes cut off a longer error, and the suffix with it.
 const MAX_ERROR_BYTES: usize = 500;
 const OPENING: &str = " [remedy: ";
 const SKIP: &str = "add to WALTZ_SKIP_TRANSACTIONS: ";
-const SKIP_WORKERS: &str = "set the option skip to workers";
-const SKIP_BOOKKEEPING: &str = "set the option skip to bookkeeping";
 const HANDLE: &str = "apply has to handle erasures and repairs";
 
 /// What an operator can do about a transaction that `apply` fails for. It displays as the full advice.
@@ -23,10 +20,6 @@ const HANDLE: &str = "apply has to handle erasures and repairs";
 pub enum Remedy {
     /// Add this value to the transactions to skip.
     Skip(String),
-    /// The transaction is a timer or a message.
-    SkipWorkers,
-    /// The transaction is the bookkeeping of a worker.
-    SkipBookkeeping,
     /// The transaction is an erasure or a repair.
     Handle,
 }
@@ -35,8 +28,6 @@ impl Remedy {
     /// Chooses by the kind of the transaction that has failed, and the `value` that would skip it.
     pub(crate) fn choose(kind: EventKind, value: Option<String>) -> Option<Self> {
         match (kind, value) {
-            (EventKind::Envelope, _) => Some(Self::SkipWorkers),
-            (EventKind::Bookkeeping, _) => Some(Self::SkipBookkeeping),
             (EventKind::Maintenance, None) => Some(Self::Handle),
             (_, value) => value.map(Self::Skip),
         }
@@ -46,8 +37,6 @@ impl Remedy {
     pub(crate) fn append_to(&self, error: &str) -> String {
         let suffix = match self {
             Self::Skip(value) => format!("{OPENING}{SKIP}{value}]"),
-            Self::SkipWorkers => format!("{OPENING}{SKIP_WORKERS}]"),
-            Self::SkipBookkeeping => format!("{OPENING}{SKIP_BOOKKEEPING}]"),
             Self::Handle => format!("{OPENING}{HANDLE}]"),
         };
         let room = MAX_ERROR_BYTES.saturating_sub(suffix.len());
@@ -65,8 +54,6 @@ impl Remedy {
     pub fn split_off(error: &str, id: TransactionId) -> Option<(&str, Self)> {
         let (own, suffix) = error.strip_suffix(']')?.rsplit_once(OPENING)?;
         let remedy = match suffix {
-            SKIP_WORKERS => Self::SkipWorkers,
-            SKIP_BOOKKEEPING => Self::SkipBookkeeping,
             HANDLE => Self::Handle,
             _ => {
                 let value = suffix.strip_prefix(SKIP)?;
@@ -81,13 +68,6 @@ impl Remedy {
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let option = |f: &mut fmt::Formatter<'_>, what: &str, choice: &str| {
-            write!(
-                f,
-                "This is one of Waltz's own records: {what}. To hide all of these from `apply`, set the database's option \
-                 `skip` to `{choice}` (`SKIP` in Django's `WALTZ`, `waltz.database.skip` in Spring), and restart the service."
-            )
-        };
         match self {
             Self::Skip(value) => {
                 write!(
@@ -104,8 +84,6 @@ impl fmt::Display for Remedy {
                 }
                 Ok(())
             }
-            Self::SkipWorkers => option(f, "a timer or a message for a worker", "workers"),
-            Self::SkipBookkeeping => option(f, "the progress of a worker", "bookkeeping"),
             Self::Handle => f.write_str(
                 "This is one of Waltz's own records: an erasure or a repair. No option skips it, because a database has to \
                  act on it. Deploy an `apply` that handles its event.",
@@ -143,7 +121,7 @@ mod tests {
     #[test]
     fn a_remedy_reaches_the_operator_after_an_error_of_any_length() {
         let skip = Remedy::Skip("0/17-19@9be1d04c77a2f618".to_owned());
-        for remedy in [skip, Remedy::SkipWorkers, Remedy::SkipBookkeeping, Remedy::Handle] {
+        for remedy in [skip, Remedy::Handle] {
             for length in 0..300 {
                 let error = "é".repeat(length);
                 let text = reported(remedy.append_to(&error));
@@ -158,11 +136,9 @@ mod tests {
     #[test]
     fn the_suffixes_are_pinned() {
         let skip = Remedy::Skip("0/17@9be1d04c77a2f618".to_owned());
-        let remedies = [skip, Remedy::SkipWorkers, Remedy::SkipBookkeeping, Remedy::Handle];
+        let remedies = [skip, Remedy::Handle];
         let expected = [
             "no [remedy: add to WALTZ_SKIP_TRANSACTIONS: 0/17@9be1d04c77a2f618]",
-            "no [remedy: set the option skip to workers]",
-            "no [remedy: set the option skip to bookkeeping]",
             "no [remedy: apply has to handle erasures and repairs]",
         ];
         assert_eq!(remedies.map(|remedy| remedy.append_to("no")), expected);

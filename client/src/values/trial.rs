@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use thiserror::Error;
+use waltz_core_client::Events;
 pub use waltz_core_client::{TrialReply, TrialRequest};
 use waltz_protocol::id::{ClientId, Mark, PartitionId};
 use waltz_protocol::locks::PartitionLocalLock;
 
 use crate::values::error::CallbackError;
-use crate::values::event_kind::SkipRule;
 pub use crate::values::shared_group::{PART_LABEL, own_group};
 use crate::values::transaction::Transaction;
 
@@ -23,8 +23,8 @@ use crate::values::transaction::Transaction;
 pub struct TrialSettings {
     /// The name that all copies of the service share.
     pub service: String,
-    /// The records that the database does not apply.
-    pub skip: SkipRule,
+    /// The events that the database applies.
+    pub events: Events,
 }
 
 impl TrialSettings {

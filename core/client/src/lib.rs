@@ -26,6 +26,8 @@ mod base;
 mod call;
 mod cluster;
 mod config;
+mod event_kind;
+mod events;
 mod fact;
 mod flush;
 mod io;
@@ -39,14 +41,16 @@ mod unreachable;
 
 pub use call::{
     Answer, CallId, CallLimits, Conflict, Draft, Ending, Executed, Failure, FeedStart, InDoubt,
-    LogFork, Resolution, SearchPage, Start, Unanswered,
+    LogFork, Resolution, SearchPage, Searched, Start, Unanswered,
 };
 pub use config::{ClientConfig, Partitions, Token};
+pub use event_kind::EventKind;
+pub use events::{EventHash, Events, InvalidEvents, Treatment, UndeclaredEvent};
 pub use fact::{DatabaseFact, StoredFact};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::{ClientMachine, ResolvedLog};
 pub use pace::Pace;
-pub use partition::{Obstacle, PartitionProgress};
+pub use partition::{Backlog, Obstacle, PartitionProgress};
 pub use trial::{TrialAppend, TrialReply, TrialRequest, TrialVerdict};
 
 pub mod planted;

@@ -259,6 +259,8 @@ impl Requests {
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
                 | (NodeQuestion::IsConnected(_), Answer::IsConnected(_))
+                // A node with protocol 14 is asked for its standing instead.
+                | (NodeQuestion::JobError(_), Answer::JobError(_) | Answer::Standing(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));
@@ -450,6 +452,9 @@ impl What {
             }
             Self::AskNode { question: NodeQuestion::IsConnected(client), .. } => {
                 ClientRequest::IsConnected { call, client: *client }
+            }
+            Self::AskNode { question: NodeQuestion::JobError(id), .. } => {
+                ClientRequest::JobError { call, id: *id }
             }
             Self::AskNode { question: NodeQuestion::Kafka(question), .. } => {
                 ClientRequest::Kafka { call, question: *question }

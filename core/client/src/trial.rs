@@ -6,6 +6,7 @@ use std::time::Duration;
 use waltz_protocol::id::{Mark, TransactionId};
 
 use crate::call::{CallId, Conflict, Draft};
+use crate::events::EventHash;
 
 /// What the database's side of a trial asks of the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +40,9 @@ pub enum TrialRequest {
     /// Reports that the latest decision has failed in a transaction that it shares with others. If the reply is `Yes`, the
     /// trial has to [restart](Self::Restart), and the decision gets one of its own. Otherwise the failure is final.
     RetryAlone,
+    /// Asks for an event that the trial's mark passes without applying it, and that it has not asked about yet. The reply
+    /// is `Event` or `No`.
+    NextPassedEvent,
 }
 
 /// The client's reply to a [`TrialRequest`].
@@ -58,6 +62,7 @@ pub enum TrialReply {
     Commit(Mark),
     /// The log has not answered yet. The trial may ask again, or roll back and leave the records to the feed.
     Pending,
+    Event(EventHash),
 }
 
 /// The records of a trial.

@@ -1,12 +1,14 @@
 //! Which of Waltz's own records a consumer gets. It chooses through its client id, which every Kafka client can set.
 
-use waltz_client::{EventKind, SkipRecords};
+use waltz_client::EventKind;
 use waltz_core::record::RecordView;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Filter {
-    /// What a database integration would pass to `apply`.
-    Skip(SkipRecords),
+    Everything,
+    WithoutBookkeeping,
+    /// Leaves out timers and messages too.
+    WithoutWorkers,
     ApplicationOnly,
 }
 
@@ -15,17 +17,19 @@ impl Filter {
     pub(crate) fn of_client(id: &str) -> Self {
         let choices = [
             ("waltz.application-only", Self::ApplicationOnly),
-            ("waltz.skip-workers", Self::Skip(SkipRecords::Workers)),
-            ("waltz.skip-nothing", Self::Skip(SkipRecords::Nothing)),
+            ("waltz.skip-workers", Self::WithoutWorkers),
+            ("waltz.skip-nothing", Self::Everything),
         ];
         let chosen = choices.into_iter().find(|(text, _)| id.contains(text));
-        chosen.map_or(Self::Skip(SkipRecords::default()), |(_, filter)| filter)
+        chosen.map_or(Self::WithoutBookkeeping, |(_, filter)| filter)
     }
 
     pub(super) fn shows(self, record: &RecordView<'_>) -> bool {
         let kind = EventKind::of(record.labels().event());
         match self {
-            Self::Skip(skip) => !skip.includes(kind),
+            Self::Everything => true,
+            Self::WithoutBookkeeping => kind != EventKind::Bookkeeping,
+            Self::WithoutWorkers => !matches!(kind, EventKind::Bookkeeping | EventKind::Envelope),
             Self::ApplicationOnly => kind == EventKind::Application,
         }
     }

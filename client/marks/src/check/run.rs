@@ -63,7 +63,8 @@ async fn attempt<E>(
     owned: &OwnedTables,
 ) -> Result<Verdict<E>, Setback<E>> {
     let layout = session.layout().await?;
-    let scope = Scope::default().ignore(test.options.ignore.clone()).owned(owned);
+    let ignored = test.options.ignore.iter().chain(session.instance.generated_columns.names());
+    let scope = Scope::default().ignore(ignored).owned(owned);
     let mut sandbox = Sandbox::new(session, mailbox, layout, scope);
     let checking = async {
         let (log, expected) = applied_log(&mut sandbox, layout, partitions).await?;

@@ -19,6 +19,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 mod traces;
+mod tried_writes;
 mod writes;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,15 +32,15 @@ pub use outside::{Admission, LogBypass, WriteGuard};
 use rules::Verdict;
 use thiserror::Error;
 pub(crate) use traces::{Traces, may_generate_value};
+pub(crate) use tried_writes::TriedWrites;
 use waltz_protocol::planted::Planted;
-pub(crate) use writes::Writes;
+pub(crate) use writes::{Insert, Writes};
 
 use crate::backend::Backend;
 use crate::dialect::Dialect;
 use crate::failure::{Failure, Severity};
 use crate::options::Options;
 use crate::planted::MarksBug;
-use crate::sequences::Inserts;
 
 /// Why a statement fails after [`Backend::interrupt`].
 pub(crate) const INTERRUPTED: &str =
@@ -66,6 +67,8 @@ struct State {
     /// The first failure that a new snapshot may avoid.
     snapshot_failure: Option<String>,
     is_used: bool,
+    /// Like `is_used`, but it lasts beyond the end of a snapshot, which may take another database transaction.
+    has_read: bool,
     has_failed: bool,
     went_on_after_failure: bool,
     /// Whether the transaction that is being applied has called a procedure that may commit.
@@ -78,8 +81,12 @@ struct State {
     traces: Traces,
     /// Whether a rollback to a savepoint may have released locks, also in an earlier phase.
     has_lost_locks: bool,
-    /// The inserts of the whole database transaction, including earlier phases.
-    inserts: Inserts,
+    tried_writes: TriedWrites,
+    /// Whether the after-commit hooks of the transaction that is being applied may have run before.
+    are_hooks_in_doubt: bool,
+    /// Whether the transaction that is being applied counts among the `skipped_hooks`.
+    has_skipped_hook: bool,
+    skipped_hooks: u64,
     /// The tables that `apply` has named, if the checks of a test observe it.
     named_tables: NamedTables,
 }
@@ -198,11 +205,9 @@ impl Guard {
         state.failure = failure.cloned();
         state.savepoints = savepoints;
         state.has_changed_setting |= state.phase.is_some() && effects.changes_setting;
-        if state.phase != Some(Phase::Decision) && effects.inserts {
-            state.inserts.add(sql);
-        }
         if state.phase == Some(Phase::Apply) {
             state.traces.record(self.dialect, &tokens, &effects);
+            state.tried_writes.record(self.dialect, &tokens);
             if self.writes.is_some() {
                 state.named_tables.record(&tokens);
             }
@@ -212,6 +217,7 @@ impl Guard {
         let rolls_back = statements.iter().any(|(_, it)| matches!(it, Verdict::RollbackTo(_)));
         state.has_lost_locks |= rolls_back || effects.may_roll_back;
         state.is_used = true;
+        state.has_read = true;
         self.writes.iter().for_each(|writes| writes.record(self.dialect, &tokens));
         state.went_on_after_failure = state.has_failed;
         state.has_called_procedure |= statements.iter().any(|(_, it)| *it == Verdict::Call);
@@ -273,11 +279,22 @@ impl Guard {
         self.lock().has_lost_locks = true;
     }
 
-    /// Ends the batch after the transaction that is being applied, or after its atomic group. A driver
-    /// calls this when the application has registered a hook that runs after the commit, so that the
-    /// hook does not see later transactions.
-    pub fn request_commit(&self) {
-        self.lock().is_commit_requested = true;
+    /// A driver calls this when the application has registered a hook that runs after the commit. Returns whether the
+    /// hook may run: otherwise it may have run before, and the driver drops it. If it may run, the batch ends after this
+    /// transaction or its atomic group, so that the hook does not see later transactions.
+    pub fn request_commit(&self) -> bool {
+        let mut state = self.lock();
+        if !state.are_hooks_in_doubt {
+            state.is_commit_requested = true;
+        } else if !std::mem::replace(&mut state.has_skipped_hook, true) {
+            state.skipped_hooks += 1;
+        }
+        !state.are_hooks_in_doubt
+    }
+
+    /// Whether the application has executed any statement in this snapshot, or in this decision of a trial.
+    pub fn has_read(&self) -> bool {
+        self.lock().has_read
     }
 
     /// Whether a rollback to a savepoint can't undo an error. MySQL and SQLite may have rolled back
@@ -293,7 +310,8 @@ impl Guard {
 
     /// Starts a new database transaction.
     pub(crate) fn reset(&self) {
-        *self.lock() = State::default();
+        let mut state = self.lock();
+        *state = State { has_read: state.has_read, ..State::default() };
     }
 
     /// Starts the next transaction of a batch, which must not undo an earlier one.
@@ -306,16 +324,27 @@ impl Guard {
     /// Starts a decision of a trial, or the `apply` of its records. Earlier failures were dealt with.
     pub(crate) fn enter(&self, phase: Phase) {
         let mut state = self.lock();
-        let State { inserts, has_lost_locks, .. } = std::mem::take(&mut *state);
-        *state = State { phase: Some(phase), inserts, has_lost_locks, ..State::default() };
+        let has_lost_locks = state.has_lost_locks;
+        *state = State { phase: Some(phase), has_lost_locks, ..State::default() };
     }
 
     pub(crate) fn take_named_tables(&self) -> NamedTables {
         std::mem::take(&mut self.lock().named_tables)
     }
 
-    pub(crate) fn take_inserts(&self) -> Inserts {
-        std::mem::take(&mut self.lock().inserts)
+    pub(crate) fn take_tried_writes(&self) -> TriedWrites {
+        std::mem::take(&mut self.lock().tried_writes)
+    }
+
+    /// Decides about the hooks that the next call of the application registers.
+    pub(crate) fn set_hooks_in_doubt(&self, is_in_doubt: bool) {
+        let mut state = self.lock();
+        state.are_hooks_in_doubt = is_in_doubt;
+        state.has_skipped_hook = false;
+    }
+
+    pub(crate) fn take_skipped_hooks(&self) -> u64 {
+        std::mem::take(&mut self.lock().skipped_hooks)
     }
 
     pub(crate) fn has_changed_setting(&self) -> bool {

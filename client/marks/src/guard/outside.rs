@@ -102,16 +102,6 @@ impl WriteGuard {
         self.direct(&writes).or_else(|| self.cascading(&writes, &keys))
     }
 
-    /// The tables that SQL text names as its targets, in lower case.
-    pub fn written_tables(&self, sql: &str) -> Vec<String> {
-        self.writes(sql).iter().map(|write| write.target.to_string()).collect()
-    }
-
-    /// The declaration.
-    pub fn owned(&self) -> &OwnedTables {
-        &self.owned
-    }
-
     fn writes(&self, sql: &str) -> Vec<Write> {
         writes_in(self.dialect, &Vec::from_iter(Lexer::new(self.dialect, sql)))
     }

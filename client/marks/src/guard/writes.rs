@@ -48,6 +48,68 @@ pub(super) enum Change {
 pub(super) struct Write {
     pub(super) target: Target,
     pub(super) changes: Vec<Change>,
+    pub(super) insert: Option<Insert>,
+}
+
+/// The columns to which an insert gives values.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Insert {
+    pub(crate) target: Target,
+    /// `None` if the statement lists no columns, and so has values for all.
+    columns: Option<Vec<String>>,
+    /// The positions of `NULL` and `DEFAULT` in the first row.
+    defaults: Vec<usize>,
+}
+
+impl Insert {
+    /// Reads the statement from the name of its table on.
+    fn parse(tokens: &[Token<'_>]) -> Option<Self> {
+        let (target, mut rest) = table_at(tokens)?;
+        if starts_with(rest, &["AS"]) {
+            rest = rest.get(2..)?;
+        }
+        let mut columns = None;
+        if let [Token::Symbol("("), list @ ..] = rest
+            && !starts_with(list, &["SELECT|WITH|VALUES"])
+        {
+            let end = list.iter().position(|token| *token == Token::Symbol(")"))?;
+            columns = Some(list[..end].iter().filter_map(name).collect());
+            rest = &list[end + 1..];
+        } else if starts_with(rest, &["SET|DEFAULT"]) {
+            let first_list = rest.split(|token| starts_with(&[*token], &["ON"])).next()?;
+            columns = Some(
+                assignments(&top_level(first_list))
+                    .into_iter()
+                    .filter_map(|it| it.column)
+                    .collect(),
+            );
+        }
+        let mut defaults = Vec::new();
+        if let [_, Token::Symbol("("), row @ ..] = rest
+            && starts_with(rest, &["VALUES|VALUE"])
+        {
+            let row = top_level(row);
+            let values = row.split(|token| *token == Token::Symbol(",")).enumerate();
+            let is_default =
+                |value: &[Token<'_>]| value.len() == 1 && starts_with(value, &["NULL|DEFAULT"]);
+            defaults.extend(
+                values.filter(|(_, value)| is_default(value)).map(|(position, _)| position),
+            );
+        }
+        Some(Self { target, columns, defaults })
+    }
+
+    /// Whether [`Self::omits`] can be true for any column.
+    pub(crate) fn may_omit(&self) -> bool {
+        self.columns.is_some() || !self.defaults.is_empty()
+    }
+
+    /// Whether the insert leaves a column, which has this position in its table, to the database.
+    pub(crate) fn omits(&self, column: &str, position: usize) -> bool {
+        let Some(columns) = &self.columns else { return self.defaults.contains(&position) };
+        let listed = columns.iter().position(|listed| *listed == column.to_lowercase());
+        listed.is_none_or(|position| self.defaults.contains(&position))
+    }
 }
 
 /// The targets of all statements so far, for the checks. Clones share them.
@@ -83,7 +145,15 @@ fn writes_outside_blocks(dialect: Dialect, tokens: &[Token<'_>]) -> Vec<Write> {
     let mut writes = Vec::new();
     for statement in tokens.split(|token| *token == Token::Symbol(";")) {
         for at in (0..statement.len()).filter(|at| begins_write(statement, *at)) {
-            writes.extend(writes_of(dialect, &top_level(&statement[at..])));
+            let statement = &statement[at..];
+            let mut found = writes_of(dialect, &top_level(statement));
+            if let Some(write) = found.first_mut()
+                && starts_with(statement, &["INSERT|REPLACE|COPY"])
+            {
+                write.insert =
+                    Insert::parse(skip(skip(&statement[1..], MODIFIERS), "INTO|ONLY|BINARY"));
+            }
+            writes.extend(found);
         }
     }
     writes
@@ -134,7 +204,7 @@ fn writes_of(dialect: Dialect, statement: &[Token<'_>]) -> Vec<Write> {
     } else {
         let target = filled_table(dialect, statement, rest);
         let changes = assignments(rest).into_iter().map(|it| Change::Update(it.column)).collect();
-        Vec::from_iter(target.map(|target| Write { target, changes }))
+        Vec::from_iter(target.map(|target| Write { target, changes, insert: None }))
     };
     if replaces || is("LOAD") && has("REPLACE") || is("MERGE") && has("DELETE") {
         writes.iter_mut().for_each(|write| write.changes.push(Change::Delete));
@@ -143,7 +213,10 @@ fn writes_of(dialect: Dialect, statement: &[Token<'_>]) -> Vec<Write> {
 }
 
 fn each_with(targets: Vec<Target>, change: Change) -> Vec<Write> {
-    targets.into_iter().map(|target| Write { target, changes: vec![change.clone()] }).collect()
+    targets
+        .into_iter()
+        .map(|target| Write { target, changes: vec![change.clone()], insert: None })
+        .collect()
 }
 
 /// The table of `INSERT`, `REPLACE`, `MERGE`, `COPY ... FROM` or `LOAD DATA`. `rest` follows the verb and its modifiers.
@@ -175,7 +248,7 @@ fn updates(tokens: &[Token<'_>]) -> Vec<Write> {
         let own = assignments.iter().filter(may_be_of_table);
         let changes = Vec::from_iter(own.map(|it| Change::Update(it.column.clone())));
         if !changes.is_empty() || assignments.is_empty() {
-            writes.push(Write { target: table.target.clone(), changes });
+            writes.push(Write { target: table.target.clone(), changes, insert: None });
         }
     }
     writes
@@ -262,7 +335,7 @@ fn table_list<'t, 'a>(mut tokens: &'t [Token<'a>]) -> (Vec<Target>, &'t [Token<'
     (targets, tokens)
 }
 
-fn table_at<'t, 'a>(tokens: &'t [Token<'a>]) -> Option<(Target, &'t [Token<'a>])> {
+pub(super) fn table_at<'t, 'a>(tokens: &'t [Token<'a>]) -> Option<(Target, &'t [Token<'a>])> {
     let (mut path, rest) = path_at(tokens);
     let table = path.pop()?;
     Some((Target { schema: path.pop(), table }, rest))

@@ -41,6 +41,8 @@ pub struct Column {
     pub sql_type: String,
     /// Whether the database numbers the rows that are inserted without a value.
     pub is_generated: bool,
+    /// Whether its default is the result of a function, such as a random UUID.
+    pub has_computed_default: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,6 +102,7 @@ pub(super) async fn read(source: &Source, schemas: &[String]) -> Result<Vec<Tabl
             name: shown(column),
             sql_type: sql_type.to_lowercase(),
             is_generated: generated == "1",
+            has_computed_default: generated == "2",
         };
         let (columns, key): &mut (BTreeMap<u32, _>, BTreeMap<u32, _>) =
             tables.entry((table, schema, database, visible == "1", kind)).or_default();
@@ -155,7 +158,8 @@ fn query(dialect: Dialect, schemas: &[String]) -> String {
                 "attnum",
                 "attname",
                 "format_type(atttypid, NULL)",
-                "(attidentity <> '' OR strpos(pg_get_expr(adbin, adrelid), 'nextval(') > 0)::int",
+                "CASE WHEN attidentity <> '' OR strpos(pg_get_expr(adbin, adrelid), 'nextval(') > 0 THEN 1 \
+                 WHEN attgenerated = '' AND strpos(pg_get_expr(adbin, adrelid), '()') > 0 THEN 2 END",
                 "array_position(conkey, attnum)",
             ],
             &format!(
@@ -185,7 +189,7 @@ fn query(dialect: Dialect, schemas: &[String]) -> String {
                     "ordinal_position",
                     "column_name",
                     "data_type",
-                    "INSTR(extra, 'auto_increment') > 0",
+                    "CASE WHEN INSTR(extra, 'auto_increment') THEN 1 WHEN INSTR(column_default, '()') THEN 2 END",
                     "seq_in_index",
                 ],
                 &format!(
@@ -210,7 +214,8 @@ fn query(dialect: Dialect, schemas: &[String]) -> String {
                 "c.cid",
                 "c.name",
                 "c.type",
-                "c.pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list(t.name) WHERE origin = 'pk')",
+                "CASE WHEN c.pk AND NOT EXISTS (SELECT 1 FROM pragma_index_list(t.name) WHERE origin = 'pk') THEN 1 \
+                 WHEN instr(lower(c.dflt_value), 'random') THEN 2 END",
                 "nullif(c.pk, 0)",
             ],
             "sqlite_master t CROSS JOIN pragma_table_info(t.name) c \

@@ -161,13 +161,13 @@ impl<E> Session<E> {
                 },
             };
             self.release().await;
-            self.warn_of_sequences().await;
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
                     let mut known = self.instance.known();
                     known.batch_limit(partition).committed();
                     known.collisions.committed();
+                    known.hooks.skipped += self.guard.take_skipped_hooks();
                     progress.applied(end);
                 }
                 Attempt::AppliedElsewhere(applied) => {
@@ -336,6 +336,11 @@ impl<E> Session<E> {
         together: bool,
     ) -> Result<Attempt<E>, Setback<E>> {
         let &Options { dialect, planted, .. } = self.options();
+        if let Some((offset, error)) =
+            self.pass_events(layout, batch.selection, batch.offsets.clone()).await?
+        {
+            return Ok(Attempt::Rejected(offset, error));
+        }
         if matches!(dialect, Dialect::MySql | Dialect::Sqlite) {
             self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
         }
@@ -376,7 +381,6 @@ impl<E> Session<E> {
         if let Some(table) = finished.text(1) {
             return Err(search_path::refusal(table).into());
         }
-        self.check_for_sequence().await?;
         match self.commit().await {
             Ok(()) => Ok(Attempt::Committed(end)),
             // A deferred constraint, for example.
@@ -449,7 +453,12 @@ impl<E> Session<E> {
         together: bool,
     ) -> Result<ControlFlow<Attempt<E>, usize>, Setback<E>> {
         let indexes = batch.selection.indexes(batch.offsets.clone());
+        let is_in_doubt = |session: &Self, offset| {
+            let id = TransactionId(batch.first.0 + (offset - batch.offsets.start) as u64);
+            session.are_hooks_in_doubt(batch.partition, id)
+        };
         if together && indexes.len() > 1 && !batch.selection.has_named(&batch.offsets) {
+            self.guard.set_hooks_in_doubt(is_in_doubt(self, batch.offsets.start));
             let reply = self.port.ask(Step::ApplyTogether(indexes)).await;
             let is_declined = matches!(reply, Reply::Declined);
             let warning = self.judge(reply)?.map(|error| {
@@ -482,6 +491,7 @@ impl<E> Session<E> {
                 self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
             }
             self.guard.next_transaction();
+            self.guard.set_hooks_in_doubt(is_in_doubt(self, offset));
             let reply = self.port.ask(Step::Apply(batch.selection.index(offset))).await;
             if let Some(error) = self.judge(reply)? {
                 return self.give_up(layout, Attempt::Rejected(offset, error)).await;

@@ -2,10 +2,13 @@
 
 pub(crate) mod apply;
 pub(crate) mod claim;
+mod events;
 mod facts;
 mod fixtures;
 mod generated;
 mod hashed_rows;
+mod hooks;
+mod identity;
 pub(crate) mod imports;
 pub(crate) mod migrate;
 mod migrations;
@@ -14,10 +17,10 @@ pub(crate) mod position;
 mod prepared;
 mod repairs;
 mod rows;
-mod sequences;
 mod skips;
 pub(crate) mod snapshot;
 mod trial;
+mod tried_writes;
 mod turn;
 pub(crate) mod watch;
 
@@ -71,8 +74,6 @@ pub(crate) struct Session<E> {
     pub(crate) was_answered: bool,
     /// Whether the latest failure was a serialization failure.
     pub(crate) was_overtaken: bool,
-    /// The sequences that `apply` has drawn from, until the warning is logged.
-    drawn_sequences: Vec<String>,
     /// When the driver was asked for its connection, until that has answered a statement.
     connecting_since: Option<Time>,
     /// Statements whose results don't matter. They are sent with the next one, if the driver joins statements.
@@ -140,7 +141,6 @@ impl<E> Session<E> {
             was_denied: false,
             was_answered: false,
             was_overtaken: false,
-            drawn_sequences: Vec::new(),
             connecting_since: None,
             unsent: Vec::new(),
             opening: None,

@@ -19,6 +19,7 @@ pub struct Position {
 impl<E> Session<E> {
     pub(crate) async fn position(&mut self, partition: PartitionId) -> Result<Position, Error<E>> {
         let position = self.stored(partition).await?;
+        self.register_events(partition).await?;
         self.remember(partition, position.log);
         if let Some(log) = position.log {
             self.note_followed_log(partition, log);

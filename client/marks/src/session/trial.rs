@@ -64,6 +64,8 @@ struct Trial {
     is_unchecked: bool,
     /// Whether the savepoint of the next decision is set already.
     is_open: bool,
+    /// Whether a decision has appended an ignored event that the database has not recorded as passed.
+    passes_unknown_event: bool,
     ruled_out: RuledOut,
     /// The foreign keys of SQLite that were violated before the trial.
     violations: String,
@@ -121,7 +123,6 @@ impl<E> Session<E> {
             self.recover(setback).await?;
         }
         self.release().await;
-        self.warn_of_sequences().await;
         Ok(())
     }
 
@@ -164,6 +165,14 @@ impl<E> Session<E> {
         if !joins && !self.claim(layout, partition, from, claim_of(first), None).await? {
             return Err(self.claim_missed());
         }
+        // Only a batch records a passed event, waits for a newer release, or skips hooks.
+        if count > 0 && self.are_hooks_in_doubt(partition, start.next())
+            || !self.may_trial_pass_events(layout).await?
+        {
+            self.port.ask_client(TrialRequest::Defer).await;
+            self.instance.known().observed.remove(&partition);
+            return Ok(None);
+        }
         if dialect == Dialect::MySql {
             self.query(TRY, "DO LAST_INSERT_ID(0)").await?;
         }
@@ -177,6 +186,7 @@ impl<E> Session<E> {
             decisions: 0,
             is_unchecked: false,
             is_open: joins,
+            passes_unknown_event: false,
             ruled_out: RuledOut::default(),
             violations,
         }))
@@ -251,7 +261,7 @@ impl<E> Session<E> {
             self.port.ask_client(TrialRequest::Defer).await;
         }
         match outcome {
-            Ok(()) => return self.check_for_sequence().await.map(|()| Tried::Complete),
+            Ok(()) => return Ok(Tried::Complete),
             Err(Spoiled::NeedsBatch | Spoiled::RetriedAlone) => {}
             Err(Spoiled::Rejected(error)) => {
                 if is_deferred || self.retries_alone(trial).await {
@@ -325,7 +335,13 @@ impl<E> Session<E> {
                 return Err(Spoiled::RetriedAlone);
             }
             self.apply_records(trial, count).await?;
-            if !self.takes_another(trial).await? {
+            match self.check_tried_writes().await {
+                Ok(None) => {}
+                Ok(Some(error)) => return Err(Spoiled::Rejected(error.into())),
+                Err(setback) => return Err(self.check_failed(trial, setback).await),
+            }
+            trial.passes_unknown_event |= !self.may_trial_pass_events(trial.layout).await?;
+            if trial.passes_unknown_event || !self.takes_another(trial).await? {
                 return self.finish(trial).await;
             }
         }
@@ -540,6 +556,9 @@ impl<E> Session<E> {
         while reply == TrialReply::Pending && !self.holds_up_others().await {
             reply = self.port.ask_client(TrialRequest::Append).await;
         }
+        let may_commit = may_commit
+            && !trial.passes_unknown_event
+            && self.may_trial_pass_events(trial.layout).await.unwrap_or(false);
         if let TrialReply::Decided { count, end } = reply
             && may_commit
             && self.apply_again(trial, count, end).await?
@@ -571,6 +590,7 @@ impl<E> Session<E> {
     ) -> Result<bool, Setback<E>> {
         // Only a rollback of the whole transaction makes a framework forget a hook.
         if self.guard.is_commit_requested()
+            || self.are_hooks_in_doubt(trial.partition, trial.start.next())
             || self.options().planted.has(MarksBug::EndTurnBeforeApplyingAgain)
         {
             return Ok(false);

@@ -2,7 +2,7 @@
 
 use tokio::time::Instant;
 use waltz_client::checking::{self, DryRun, KeptDecision, Unsent};
-use waltz_client::{Client, Transaction};
+use waltz_client::{Client, Transaction, Treatment};
 use waltz_marks::check::{CheckOperation, CheckReply, CheckStep, Checked, Outcome, Record, Rerun};
 use waltz_marks::{Backend, Guard, Next, Reply};
 use waltz_protocol::time::Time;
@@ -41,7 +41,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> CheckMachine<'_, DB, A> {
 
     fn records(&self, transactions: &[Transaction]) -> Vec<Record> {
         let record = |it: &Transaction| {
-            let is_skipped = self.shared.options.skip.includes(it.event(), None);
+            let is_skipped = self.shared.events.treatment(it.event()) != Treatment::Apply;
             Record::new(&it.view(), it.group_continues(), is_skipped, it.import_id())
         };
         transactions.iter().map(record).collect()

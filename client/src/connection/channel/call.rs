@@ -42,6 +42,9 @@ pub(crate) enum Call {
     NeedRecords,
     /// A call waits until this mark is applied.
     Hurry(PartitionId, Mark),
+    /// Tells the connected nodes the error of a failed job.
+    #[cfg_attr(not(feature = "workers"), expect(dead_code, reason = "only workers have jobs"))]
+    ReportJobError(waltz_protocol::wire::job_errors::JobErrorReport),
     /// Starts another client with the same configuration and no callbacks.
     Companion(
         waltz_protocol::id::ClientId,

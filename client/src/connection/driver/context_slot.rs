@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::{Instrument, Span};
 use waltz_core_client::{
-    self as client, CallId, CallLimits, ClientMachine, Conflict, Ending, Failure,
+    self as client, CallId, CallLimits, ClientMachine, Conflict, Ending, Events, Failure,
 };
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
@@ -47,6 +47,8 @@ pub(crate) struct ContextSlot {
     pub(super) apply_deadline: Option<Time>,
     /// Whether it may have caused the log to refuse a trial.
     pub(super) is_tried_alone: bool,
+    /// The database's declaration, if the application has submitted the context.
+    pub(super) events: Option<Events>,
     pub(super) waiter: Waiter,
 }
 
@@ -79,6 +81,7 @@ impl ContextSlot {
             denial: None,
             apply_deadline,
             is_tried_alone: false,
+            events: None,
             waiter,
         }
     }
@@ -181,6 +184,7 @@ impl<R: Runtime> Driver<R> {
         let timeout = slot.limits.timeout;
         let span = slot.span.clone();
         let is_alone = slot.is_tried_alone;
+        let events = slot.events.clone();
         if let Some(queue) = self.trial_queue(partition) {
             let ticket = Ticket {
                 call,
@@ -188,6 +192,7 @@ impl<R: Runtime> Driver<R> {
                 submitted,
                 queued: self.timer.now(),
                 timeout,
+                events,
                 is_alone,
                 is_last: false,
                 setbacks: 0,
@@ -197,6 +202,7 @@ impl<R: Runtime> Driver<R> {
         self.tally.add(Count::Executions, 1);
         let span = tracing::debug_span!(parent: &span, "waltz.execute", %at);
         let mut builder = TransactionBuilder::new(partition, at);
+        builder.events = events;
         builder.time_left = timeout.map(|timeout| (submitted + timeout).since(self.timer.now()));
         self.due.push(Due { call, context, builder, span, interrupt: self.interrupt.clone() });
     }

@@ -12,6 +12,7 @@ mod execution;
 #[cfg(feature = "workers")]
 mod holds;
 mod order;
+mod searches;
 mod seeker;
 mod slots;
 mod stale;
@@ -31,6 +32,7 @@ use applier::{Applier, Committed, Owned, Searcher, Work};
 use context_slot::ContextSlot;
 use execution::{Due, Executed};
 use order::SubmitOrder;
+use searches::{SearchResult, Searches};
 use slots::Slots;
 use stall_reports::StallReporter;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
@@ -53,10 +55,10 @@ use crate::connection::channel::queue::{CallReceiver, WeakCallSender};
 use crate::connection::client::Client;
 use crate::connection::dynamic::{AnyCallbacks, AnyContext};
 use crate::connection::interrupt::Interrupt;
-use crate::connection::mark_checks;
 use crate::connection::shared::{Shared, SharedMachine};
 use crate::connection::telemetry::{Count, Tally, Telemetry};
-use crate::values::error::{AppendError, CallbackError, ClientEnd, FeedError};
+use crate::connection::{database_hold, mark_checks};
+use crate::values::error::{AppendError, CallbackError, ClientEnd, FeedError, RefusedAppend};
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Loader;
 
@@ -93,6 +95,7 @@ pub(crate) fn start<R: Runtime>(
     let kinds = handles.shared.read_model_kinds.get_or_init(|| callbacks.read_model_kinds());
     let interval = if kinds.is_empty() { Duration::ZERO } else { READ_MODEL_INTERVAL };
     let machine = machine.with_batch_interval(interval);
+    callbacks.events().into_iter().for_each(|events| _ = handles.shared.events.set(events));
     let settings = callbacks.trials();
     handles.shared.has_trials.store(settings.is_some(), Ordering::Release);
     let machine = machine.with_trial_lock(settings.as_ref().map(|settings| settings.lock().id()));
@@ -120,6 +123,7 @@ pub(crate) fn start<R: Runtime>(
         panicked: None,
         due: Vec::new(),
         order: SubmitOrder::default(),
+        searches: Searches::default(),
         trials,
         apply_deadlines: BTreeSet::new(),
         overdue: 0,
@@ -131,6 +135,7 @@ pub(crate) fn start<R: Runtime>(
         runtime: runtime.clone(),
     };
     driver.start_mark_checks();
+    driver.start_database_hold();
     let end = End { shared: driver.shared.clone(), why: ClientEnd::Abandoned };
     runtime.spawn(driver.run(machine, end));
 }
@@ -147,6 +152,7 @@ pub(crate) enum Event {
     Back { call: CallId, context: Box<dyn AnyContext> },
     CallbacksPanicked { partition: PartitionId },
     TokenRead(Token),
+    Searched(SearchResult),
 }
 
 /// A call that has not ended.
@@ -186,6 +192,7 @@ struct Driver<R: Runtime> {
     /// Contexts to be executed at the end of the turn.
     due: Vec<Due>,
     order: SubmitOrder,
+    searches: Searches,
     trials: Option<Trials>,
     /// The deadlines of contexts in `slots` whose timeout covers applying.
     apply_deadlines: BTreeSet<(Time, CallId)>,
@@ -231,25 +238,21 @@ impl<R: Runtime> Driver<R> {
         Some(Client::of_parts(ClientId(0), calls, shared, &self.runtime, &self.config, false))
     }
 
-    /// Returns what gives an applier such a handle for each batch, if the callbacks are a read model.
-    fn searcher(&self) -> Option<Searcher> {
-        if self.shared.read_model_kinds().is_empty() {
-            return None;
-        }
+    /// Returns a function that does the same as [`Self::handle`] for another task.
+    fn handles(&self) -> impl Fn() -> Option<Client> + Send + Sync + use<R> {
         let weak = self.weak.clone();
         let shared = self.shared.clone();
         let runtime = self.runtime.clone();
         let config = self.config.clone();
-        Some(Arc::new(move || {
-            Some(Client::of_parts(
-                ClientId(0),
-                weak.upgrade()?,
-                shared.clone(),
-                &runtime,
-                &config,
-                false,
-            ))
-        }))
+        move || {
+            let calls = weak.upgrade()?;
+            Some(Client::of_parts(ClientId(0), calls, shared.clone(), &runtime, &config, false))
+        }
+    }
+
+    /// Returns what gives an applier such a handle for each batch, if the callbacks are a read model.
+    fn searcher(&self) -> Option<Searcher> {
+        (!self.shared.read_model_kinds().is_empty()).then(|| Arc::new(self.handles()) as Searcher)
     }
 
     /// Whether the callbacks are an application's, and not those of a feed or of a client that only appends.
@@ -266,6 +269,19 @@ impl<R: Runtime> Driver<R> {
         self.shared.mark_checks.enable(clock.clone(), self.config.mount_timeout);
         let checks = mark_checks::background::run(self.shared.clone(), self.weak.clone(), clock);
         self.runtime.spawn(async move { _ = interrupt.run(pin!(checks)).await });
+    }
+
+    fn start_database_hold(&self) {
+        if self.shared.events.get().is_none()
+            || self.config.planted.has(ClientBug::DatabaseWithoutHold)
+        {
+            return;
+        }
+        let callbacks = Arc::downgrade(&self.callbacks);
+        let clock = Clock::of(self.runtime.clone());
+        let moving = database_hold::run(self.shared.clone(), callbacks, self.handles(), clock);
+        let interrupt = self.interrupt.clone();
+        self.runtime.spawn(async move { _ = interrupt.run(pin!(moving)).await });
     }
 
     async fn run(mut self, machine: SharedMachine, mut end: End) {
@@ -369,6 +385,7 @@ impl<R: Runtime> Driver<R> {
                 }
                 Event::ExecuteAgain { call, at } => self.execute(call, at),
                 Event::Back { call, context } => self.back(call, context),
+                Event::Searched(result) => machine.step(now, self.searches.finish(result), effects),
                 Event::TokenRead(token) => self.on_token_read(machine, now, token, effects),
                 Event::CallbacksPanicked { partition } => {
                     tracing::error!(%partition, "the callbacks panicked; closing the client");
@@ -442,6 +459,8 @@ impl<R: Runtime> Driver<R> {
             machine.step(now, input, effects);
         } else if let Call::Hurry(partition, mark) = call {
             machine.hurry(partition, mark);
+        } else if let Call::ReportJobError(report) = call {
+            machine.report_job_error(report, effects);
         } else if let Some(input) = self.input_of_call(now, call) {
             machine.step(now, input, effects);
         }
@@ -449,7 +468,9 @@ impl<R: Runtime> Driver<R> {
 
     fn input_of_call(&mut self, now: Time, call: Call) -> Option<ClientInput> {
         let (id, slot, input) = match call {
-            Call::Append { .. } | Call::Hurry(..) => unreachable!("`take_call` handles these"),
+            Call::Append { .. } | Call::Hurry(..) | Call::ReportJobError(_) => {
+                unreachable!("`take_call` handles these")
+            }
             Call::Submit { partition, options, submission } => {
                 let call = submission.waiter.call();
                 let limits = options.limits;
@@ -461,7 +482,8 @@ impl<R: Runtime> Driver<R> {
                 let timeout = limits.timeout.filter(|_| options.timeout_covers_apply);
                 let deadline = timeout.map(|timeout| now + timeout);
                 self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
-                let slot = ContextSlot::new(partition, now, limits, deadline, submission);
+                let mut slot = ContextSlot::new(partition, now, limits, deadline, submission);
+                slot.events = self.shared.events.get().filter(|_| !options.is_internal).cloned();
                 let slot = Slot::Context(Box::new(slot));
                 (call, slot, ClientInput::Submit { call, partition, patience: limits })
             }
@@ -572,6 +594,9 @@ impl<R: Runtime> Driver<R> {
                     self.shared.progress.notify(attachment.partition);
                 }
                 ClientEffect::Execute { call, at, .. } => self.execute(call, at),
+                ClientEffect::SearchConflicts { call, partition, after, locks } => {
+                    self.search_conflicts(call, partition, after, locks);
+                }
                 ClientEffect::LockFailed { call, conflict } => self.lock_failed(call, conflict),
                 ClientEffect::Lost { .. } => self.tally.add(Count::LostAttempts, 1),
                 ClientEffect::End { call, ending } => self.end(call, ending),
@@ -600,6 +625,7 @@ impl<R: Runtime> Driver<R> {
         for (id, call) in owned {
             match self.slots.remove(call) {
                 Some(Slot::Append { append, since, .. }) => {
+                    self.searches.end(call);
                     committed.push(Committed::new(id, since, Owned::Append(append)));
                 }
                 Some(Slot::Context(slot)) => {
@@ -616,12 +642,16 @@ impl<R: Runtime> Driver<R> {
 
     fn end(&mut self, call: CallId, ending: Ending) {
         self.tally.ended(&ending);
+        let unsearched = self.searches.end(call);
         match self.slots.remove(call) {
             Some(Slot::Append { partition, since, append }) => match ending {
                 Ending::Committed(id) => {
                     let mut committed = Committed::new(id, since, Owned::Append(append));
                     committed.complete();
                     committed.report(&self.shared, self.timer.now());
+                }
+                Ending::Failed(Failure::Search) if let Some(error) = unsearched => {
+                    append.fail(AppendError::Refused(RefusedAppend::Unchecked(error)));
                 }
                 Ending::Failed(failure) => {
                     if let Failure::Conflict(_) = failure {

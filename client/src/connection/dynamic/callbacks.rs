@@ -3,7 +3,7 @@
 use std::any::TypeId;
 use std::pin::Pin;
 
-use waltz_core_client::{DatabaseFact, FeedStart, LogFork, StoredFact};
+use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::record::Run;
 
@@ -76,6 +76,20 @@ pub(crate) trait AnyCallbacks: Send + Sync {
     }
 
     fn take_skip_count(&self) -> u64 {
+        0
+    }
+
+    fn events(&self) -> Option<Events> {
+        None
+    }
+
+    fn identify_database(&self) -> Boxed<'_, Result<Option<String>, CallbackError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn on_backlog(&self, _: PartitionId, _: Backlog) {}
+
+    fn take_skipped_hook_count(&self) -> u64 {
         0
     }
 
@@ -161,6 +175,22 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
 
     fn take_skip_count(&self) -> u64 {
         ClientCallbacks::take_skip_count(self)
+    }
+
+    fn events(&self) -> Option<Events> {
+        ClientCallbacks::events(self)
+    }
+
+    fn identify_database(&self) -> Boxed<'_, Result<Option<String>, CallbackError>> {
+        Box::pin(ClientCallbacks::identify_database(self))
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        ClientCallbacks::on_backlog(self, partition, backlog);
+    }
+
+    fn take_skipped_hook_count(&self) -> u64 {
+        ClientCallbacks::take_skipped_hook_count(self)
     }
 
     fn trials(&self) -> Option<TrialSettings> {

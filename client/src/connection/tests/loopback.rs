@@ -150,6 +150,8 @@ impl Server {
             | ClientRequest::IsConnected { .. }
             | ClientRequest::ReportUnreachable(_)
             | ClientRequest::ReportStalls(_)
+            | ClientRequest::ReportJobError(_)
+            | ClientRequest::JobError { .. }
             | ClientRequest::Credit { .. }
             | ClientRequest::Skip { .. }
             | ClientRequest::Inspect { .. }

@@ -16,6 +16,10 @@ fn foreign_keys(lines: &[&str]) -> Vec<ForeignKeyRow> {
     lines.iter().map(row).collect()
 }
 
+fn written_tables(dialect: Dialect, sql: &str) -> Vec<String> {
+    guard(dialect).writes(sql).iter().map(|write| write.target.to_string()).collect()
+}
+
 #[test]
 fn each_form_of_write_names_its_tables() {
     for (dialect, sql, expected) in [
@@ -48,7 +52,7 @@ fn each_form_of_write_names_its_tables() {
         (Sqlite, "UPDATE OR IGNORE main.a SET b = 1", "main.a"),
         (Other, "SELECT id FROM FINAL TABLE (INSERT INTO a VALUES (1))", "a"),
     ] {
-        assert_eq!(guard(dialect).written_tables(sql).join(" "), expected, "{sql}");
+        assert_eq!(written_tables(dialect, sql).join(" "), expected, "{sql}");
     }
 }
 
@@ -64,7 +68,7 @@ fn reads_and_definitions_write_nothing() {
         (Postgres, "ALTER TABLE loan ADD FOREIGN KEY (a) REFERENCES b (c) ON DELETE SET NULL"),
         (MySql, "SELECT (TRUNCATE(a, 2)), (INSERT(b, 1, 1, 'c')) FROM loan FOR UPDATE NOWAIT"),
     ] {
-        assert_eq!(guard(dialect).written_tables(sql), [""; 0], "{sql}");
+        assert_eq!(written_tables(dialect, sql), [""; 0], "{sql}");
     }
 }
 

@@ -12,6 +12,7 @@ use waltz_runtime::Timer;
 
 use super::committed::{Committed, poll_deadlines, report_overdue};
 use super::{Applier, read_model};
+use crate::connection::database_hold::report_backlog;
 use crate::connection::driver::Event;
 use crate::connection::dynamic::Fed;
 use crate::connection::mark_checks::Access;
@@ -42,6 +43,7 @@ impl<T: Timer> Applier<T> {
             (0, Ok(()))
         } else {
             self.trials.iter().for_each(|queue| queue.caught_up());
+            report_backlog(&self.shared, &*self.callbacks, self.partition);
             let mut applying = match &self.searcher {
                 Some(searcher) => {
                     Box::pin(read_model::apply(searcher, &*self.callbacks, fed, &mut self.batch))
@@ -107,7 +109,6 @@ impl<T: Timer> Applier<T> {
                 .say(|| format!("partition {partition}: transaction {id} fails to apply: {error}"));
         }
         self.batch.clear();
-        self.shared.lock_names.examine(&runs);
         self.finish_batch(attachment, mark, failure);
     }
 
@@ -127,10 +128,6 @@ impl<T: Timer> Applier<T> {
     }
 
     fn finish_batch(&mut self, attachment: Attachment, mark: Mark, failure: Option<NotApplied>) {
-        for warning in self.shared.lock_names.take_warnings() {
-            tracing::warn!("{warning}");
-            self.shared.telemetry.say(|| warning);
-        }
         let is_observing = failure.is_none() && self.callbacks.is_observing(self.partition);
         self.tell(Event::Applied { attachment, mark, failure, is_observing });
         // Notify callers only after the mark has moved. Otherwise their next context would execute at the old mark, and
@@ -182,6 +179,7 @@ impl<T: Timer> Applier<T> {
         telemetry.add(Count::AppliedBytes, bytes as u64);
         telemetry.add(Count::ApplyFailures, failed.into());
         telemetry.add(Count::Skips, self.callbacks.take_skip_count());
+        telemetry.add(Count::SkippedHooks, self.callbacks.take_skipped_hook_count());
         self.telemetry.apply_failures.increment(failed.into());
     }
 

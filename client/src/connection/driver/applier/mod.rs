@@ -26,6 +26,7 @@ use waltz_runtime::Timer;
 use super::trials::Queue;
 use super::{Event, in_words};
 use crate::connection::client::Client;
+use crate::connection::database_hold::report_backlog;
 use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::interrupt::Interrupt;
 use crate::connection::mark_checks::{CheckRequest, Checked, Stamp};
@@ -208,6 +209,7 @@ impl<T: Timer> Applier<T> {
                 && !self.stands_still
                 && queue.is_ready(applied)
             {
+                report_backlog(&self.shared, &*self.callbacks, self.partition);
                 if let Err(error) = queue.run(&*self.callbacks, applied, &mut self.timer).await {
                     self.rewind(attachment, applied, in_words(&error));
                 }

@@ -1,6 +1,6 @@
 //! Reads the database's mark: when a feed starts, and later to notice a database that went back.
 
-use waltz_core_client::{Attachment, FeedStart, NotApplied, Start};
+use waltz_core_client::{Attachment, Backlog, FeedStart, NotApplied, Start};
 use waltz_protocol::id::Mark;
 use waltz_runtime::Timer;
 
@@ -9,6 +9,7 @@ use crate::connection::client::Client;
 use crate::connection::driver::{Event, in_words};
 use crate::connection::mark_checks::{Access, CheckRequest, Checked};
 use crate::connection::skipped_imports;
+use crate::values::error::CallbackError;
 use crate::values::stall::{DatabaseWentBack, is_caused_by};
 
 impl<T: Timer> Applier<T> {
@@ -20,7 +21,13 @@ impl<T: Timer> Applier<T> {
                 Box::pin(skipped_imports::settle(searcher, &*self.callbacks, self.partition))
                     .await?;
             }
-            self.callbacks.feed_start(self.partition).await
+            let start = self.callbacks.feed_start(self.partition).await?;
+            if let (Some(_), Start::After(mark)) = (self.shared.events.get(), start.start) {
+                let hold = &self.shared.database_hold;
+                hold.on_feed_start(&*self.callbacks, self.partition, (mark, start.log)).await?;
+                self.callbacks.on_backlog(self.partition, Backlog { end: None, received: mark });
+            }
+            Ok::<_, CallbackError>(start)
         };
         let start = match start.await {
             Ok(FeedStart { start: Start::Newest, .. }) if self.trials.is_some() => {

@@ -1,9 +1,9 @@
 //! The decisions of one trial: which may join, what is appended, and whether the rows may be committed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use waltz_core_client::{Draft, TrialAppend, TrialVerdict};
+use waltz_core_client::{Draft, EventHash, TrialAppend, TrialVerdict};
 use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::{LockId, LockKind};
 use waltz_protocol::query::Query;
@@ -60,6 +60,8 @@ pub(super) struct Batch {
     /// Whether a decision has seen rows that were written with a guessed id.
     needs_exact_ids: bool,
     confirmed: Confirmed,
+    /// The events that the trial passes, each with whether the database's side has been told.
+    passed: BTreeMap<EventHash, bool>,
 }
 
 impl Batch {
@@ -119,6 +121,17 @@ impl Batch {
                 && now.since(self.began) < LONGEST
     }
 
+    /// Notes events that the trial's mark will pass.
+    pub(super) fn note_passed(&mut self, events: Vec<EventHash>) {
+        events.into_iter().for_each(|event| _ = self.passed.entry(event).or_default());
+    }
+
+    pub(super) fn next_passed_event(&mut self) -> Option<EventHash> {
+        let (event, is_told) = self.passed.iter_mut().find(|(_, is_told)| !**is_told)?;
+        *is_told = true;
+        Some(*event)
+    }
+
     /// Notes that another decision begins.
     pub(super) fn next_decision(&mut self) {
         self.has_latest = false;
@@ -153,6 +166,7 @@ impl Batch {
         };
         self.members.push(Member { candidate, is_dependent, result });
         self.has_latest = true;
+        self.note_passed(queue.passed_events(&self.records[known..]));
         queue.to_apply(&self.records[known..])
     }
 
@@ -184,8 +198,8 @@ impl Batch {
             return Err(Ran::Append { draft, at: None, unless: None });
         };
         self.records.extend(records);
-        let locks = draft.members().flat_map(|member| &member.locks);
-        self.changed.extend(locks.filter(|(kind, _)| kind.changes()).map(|(_, lock)| *lock));
+        let locks = draft.stored_locks();
+        self.changed.extend(locks.filter(|(kind, _)| kind.changes()).map(|(_, lock)| lock));
         self.bytes += draft.data_bytes();
         Ok(draft)
     }
@@ -261,6 +275,7 @@ impl Batch {
     pub(super) fn committed(&mut self, queue: &Queue, last: Mark) -> bool {
         let mut received = queue.received_after(self.start);
         received.retain(|one| last.includes(one.id()));
+        self.note_passed(queue.passed_events(&received));
         if self.start.count() + received.len() as u64 != last.count() || last < self.end() {
             return false;
         }

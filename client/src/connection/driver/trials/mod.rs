@@ -20,7 +20,6 @@ use waltz_runtime::{Clock, Runtime};
 
 pub(super) use self::queue::{Candidate, Queue, Ticket};
 use super::{Driver, Slot};
-use crate::connection::client::Client;
 use crate::connection::dynamic::AnyContext;
 use crate::values::trial::TrialSettings;
 
@@ -55,36 +54,26 @@ impl Trials {
 impl<R: Runtime> Driver<R> {
     /// Returns `None` if the client has no trials.
     pub(super) fn trial_queue(&mut self, partition: PartitionId) -> Option<Arc<Queue>> {
-        let trials = self.trials.as_mut()?;
         let events = self.sender.as_ref()?;
+        if let Some(queue) = self.trials.as_ref()?.queues.get(&partition) {
+            return Some(queue.clone());
+        }
+        let handles = self.handles();
+        let trials = self.trials.as_mut()?;
         let queue = trials.queues.entry(partition).or_insert_with(|| {
-            let weak = self.weak.clone();
-            let shared = self.shared.clone();
-            let config = self.config.clone();
-            let runtime = self.runtime.clone();
             let spawner = self.runtime.clone();
             Arc::new(Queue {
                 client: trials.client,
                 partition,
                 lock: trials.settings.lock(),
-                skip: trials.settings.skip.clone(),
+                declared: trials.settings.events.clone(),
                 is_fed_data: self.loader.is_none(),
-                planted: config.planted,
-                shared: shared.clone(),
+                planted: self.config.planted,
+                shared: self.shared.clone(),
                 events: events.downgrade(),
-                clock: Clock::of(runtime.clone()),
+                clock: Clock::of(self.runtime.clone()),
                 closing: self.interrupt.clone(),
-                handle: Box::new(move || {
-                    let calls = weak.upgrade()?;
-                    Some(Client::of_parts(
-                        ClientId(0),
-                        calls,
-                        shared.clone(),
-                        &runtime,
-                        &config,
-                        false,
-                    ))
-                }),
+                handle: Box::new(handles),
                 spawn: Box::new(move |task| spawner.spawn(task)),
                 arrived: Default::default(),
                 state: Default::default(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::WeakUnboundedSender;
 use tracing::Span;
-use waltz_core_client::{CallId, Pace};
+use waltz_core_client::{CallId, EventHash, Events, Pace, Treatment};
 use waltz_protocol::id::{ClientId, Mark, PartitionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::planted::Planted;
@@ -22,7 +22,6 @@ use crate::connection::driver::execution::Executed;
 use crate::connection::dynamic::{AnyContext, Boxed, Ran};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::shared::Shared;
-use crate::values::event_kind::SkipRule;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 use crate::values::trial::{Overloaded, TrialError};
@@ -42,6 +41,8 @@ pub(crate) struct Ticket {
     /// When it entered the queue.
     pub(crate) queued: Time,
     pub(crate) timeout: Option<Duration>,
+    /// The declaration that the decision is checked against, if any.
+    pub(crate) events: Option<Events>,
     /// Whether it gets a trial of its own.
     pub(crate) is_alone: bool,
     /// Whether its trial takes no further decision, because such a decision has made it run again before.
@@ -65,7 +66,7 @@ pub(crate) struct Queue {
     pub(super) client: ClientId,
     pub(super) partition: PartitionId,
     pub(super) lock: PartitionLocalLock,
-    pub(super) skip: SkipRule,
+    pub(super) declared: Events,
     /// Whether the feed brings the data of its transactions.
     pub(super) is_fed_data: bool,
     pub(super) planted: Planted,
@@ -217,11 +218,14 @@ impl Queue {
             .then(|| self.to_apply(&received))
     }
 
-    /// A trial loads no data, splits no group, and does not know which imports are skipped.
+    /// A trial loads no data, splits no group, does not know which imports are skipped, and reports no stall.
     fn can_trial_apply(&self, transactions: &[Transaction]) -> bool {
         self.is_fed_data
             && transactions.last().is_some_and(|last| !last.group_continues())
-            && transactions.iter().all(|one| one.import_id().is_none())
+            && transactions.iter().all(|one| {
+                one.import_id().is_none()
+                    && self.declared.treatment(one.event()) != Treatment::Stall
+            })
     }
 
     /// Selects the transactions that the application's `apply` gets. The slice must hold whole groups.
@@ -245,7 +249,15 @@ impl Queue {
 
     /// Whether the application's `apply` may get a transaction. Only an ordinary batch knows which imports are skipped.
     pub(super) fn is_applied(&self, transaction: &Transaction) -> bool {
-        !self.skip.includes(transaction.event(), None)
+        matches!(self.declared.treatment(transaction.event()), Treatment::Apply | Treatment::Stall)
+    }
+
+    /// The rows of the marks table that have to allow a trial to pass these transactions.
+    pub(super) fn passed_events(&self, transactions: &[Transaction]) -> Vec<EventHash> {
+        let events = transactions.iter().map(Transaction::event);
+        let passed = events.filter(|event| self.declared.treatment(*event) == Treatment::Pass);
+        let items = passed.flat_map(|event| self.declared.items_of(event.unwrap_or(Events::NONE)));
+        items.map(EventHash::of).collect()
     }
 
     /// Refuses the oldest decisions while they would expire in a trial, unless they would delay nobody.

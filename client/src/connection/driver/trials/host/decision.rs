@@ -8,6 +8,7 @@ use waltz_core_client::TrialReply;
 use waltz_protocol::id::Mark;
 use waltz_protocol::locks::LockId;
 
+use super::stage::{Deciding, Records, Stage};
 use super::{MOST_SETBACKS, TrialHost};
 use crate::connection::driver::execution::{Due, Executed, Running};
 use crate::connection::driver::trials::queue::{Candidate, Queue, Ticket};
@@ -47,12 +48,12 @@ impl TrialHost {
         let mut builder = TransactionBuilder::new(queue.partition, at);
         builder.time_left = ticket.timeout.map(|timeout| (ticket.submitted + timeout).since(now));
         builder.trial = Some(trial.clone());
+        builder.events.clone_from(&ticket.events);
         let span = tracing::debug_span!(parent: &ticket.span, "waltz.execute", %at);
         let mut execution =
             Running::new(Due { call, context, builder, span, interrupt: evicted.clone() }, now);
         queue.shared.telemetry.add(Count::Executions, 1);
-        state.deciding = Some((ticket, now));
-        state.has_read = false;
+        state.stage.advance(Stage::Deciding(Deciding { ticket, began: now, has_read: false }));
         *running = Some(Box::pin(async move {
             let mut executed = poll_fn(|cx| trial.enter(|| execution.poll(cx))).await;
             let mut names = Vec::new();
@@ -103,7 +104,10 @@ impl TrialHost {
     ) -> TrialReply {
         let mut state = self.state();
         let queue = &*self.queue;
-        let (ticket, began) = state.deciding.take().expect("a running decision has a ticket");
+        let Stage::Deciding(Deciding { ticket, began, .. }) = state.stage.advance(Stage::Open)
+        else {
+            unreachable!("a decision runs only while its trial is deciding");
+        };
         let took = queue.clock.now().since(began);
         queue.shared.telemetry.executions.record(took);
         if self.left.is_raised() {
@@ -128,10 +132,10 @@ impl TrialHost {
                     Vec::new()
                 }
             };
-            let count = state.begin_apply(records, queue.clock.now());
+            let count = state.begin_apply(records, Records::Tried, queue.clock.now());
             return TrialReply::Decided { count, end: state.batch.end() };
         }
-        state.is_over = true;
+        state.stage.advance(Stage::Over);
         TrialReply::Interrupted
     }
 
@@ -139,8 +143,10 @@ impl TrialHost {
     pub(super) fn detach_decision(&self) -> TrialReply {
         let mut running = self.running();
         let mut state = self.state();
-        state.is_over = true;
-        if let Some((mut decision, (ticket, _))) = running.take().zip(state.deciding.take()) {
+        let ended = state.abandon(&self.queue, Stage::Over);
+        if let (Some(mut decision), Stage::Deciding(Deciding { ticket, .. })) =
+            (running.take(), ended)
+        {
             let queue = self.queue.clone();
             let evicted = self.evicted.clone();
             (self.queue.spawn)(Box::pin(async move {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use waltz_core_client::Pace;
 use waltz_protocol::time::Time;
 
+use super::stage::{Deciding, Records, Stage};
 use super::{State, TrialHost};
 use crate::connection::driver::trials::queue::Ticket;
 use crate::connection::trial_delays::Delay;
@@ -27,19 +28,6 @@ const LONGEST_APPEND: Duration = Duration::from_secs(2);
 /// A partition is stalled once its trial has taken longer than the limits allow.
 const STALLED: Duration = Duration::from_secs(10);
 
-/// A trial's wait for the verdict of the log.
-#[derive(Clone, Copy)]
-pub(super) struct Appending {
-    began: Time,
-    reported: Time,
-}
-
-impl Appending {
-    pub(super) fn new(now: Time) -> Self {
-        Self { began: now, reported: now }
-    }
-}
-
 impl TrialHost {
     /// Checks all limits. The partition has been trying to end a trial `since` that time.
     pub(super) fn bound_waits(&self, now: Time, since: Time) {
@@ -51,7 +39,7 @@ impl TrialHost {
     }
 
     fn bound_append(&self, state: &mut State, now: Time) {
-        let Some(appending) = &mut state.appending else { return };
+        let Stage::Appending(appending) = &mut state.stage else { return };
         if now.since(appending.began) > LONGEST_APPEND
             && !self.queue.planted.has(ClientBug::HoldMarkWithoutLog)
         {
@@ -63,7 +51,7 @@ impl TrialHost {
     }
 
     fn bound_decision(&self, state: &State, now: Time) {
-        let Some((ticket, began)) = &state.deciding else { return };
+        let Stage::Deciding(Deciding { ticket, began, .. }) = &state.stage else { return };
         let pace = self.queue.state().decision_pace;
         if now.since(*began) > self.limit(state, Some(ticket), pace)
             && !self.queue.planted.has(ClientBug::AwaitSlowDecision)
@@ -74,7 +62,7 @@ impl TrialHost {
 
     /// Ends the trial if its `apply` takes too long. The callers need not wait for the integration to notice that.
     fn bound_apply(&self, state: &mut State, now: Time) {
-        let Some(began) = state.applying_since else { return };
+        let Stage::Applying { since: began, records } = state.stage else { return };
         let queue = &*self.queue;
         let pace = queue.state().apply_pace;
         let took = now.since(began);
@@ -83,12 +71,12 @@ impl TrialHost {
         {
             return;
         }
-        if state.batch.is_empty() && !state.is_applied_again {
+        if records == Records::Missing {
             // The records came from the log, so an ordinary batch has to apply them, however long that takes.
             queue.wait_for(state.batch.start);
         }
         state.batch.fail_latest(queue, TrialError::ApplyTooSlow(took).into());
-        state.is_over = true;
+        state.stage.advance(Stage::Over);
         state.restart(queue);
         state.on_interrupt.iter().for_each(|interrupt| interrupt());
     }
@@ -115,7 +103,8 @@ impl TrialHost {
             return;
         }
         let queue = &*self.queue;
-        let cause = match state.has_started {
+        let has_started = !matches!(state.stage, Stage::Locking);
+        let cause = match has_started {
             true => "check whether `apply` hangs",
             false => {
                 "check which database session has locked the marks table, and that the database answers"
@@ -124,7 +113,7 @@ impl TrialHost {
         let stall = (took > STALLED).then(|| {
             format!("the decisions have been waiting for their trial for over {STALLED:?}; {cause}")
         });
-        let waiting_timeout = queue.shortest_timeout().filter(|_| !state.has_started);
+        let waiting_timeout = queue.shortest_timeout().filter(|_| !has_started);
         queue.shared.trial_delays.set(queue.partition, Delay { waiting_timeout, stall });
     }
 }

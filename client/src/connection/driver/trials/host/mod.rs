@@ -4,6 +4,7 @@
 
 mod decision;
 mod limits;
+mod stage;
 
 use std::future::poll_fn;
 use std::panic::RefUnwindSafe;
@@ -19,9 +20,10 @@ use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
 use self::decision::Decided;
-use self::limits::{Appending, TICK};
+use self::limits::TICK;
+use self::stage::{Appending, Records, Stage};
 use super::batch::Batch;
-use super::queue::{Queue, Ticket};
+use super::queue::Queue;
 use crate::connection::driver::Event;
 use crate::connection::dynamic::{AnyCallbacks, Boxed, Done};
 use crate::connection::interrupt::Interrupt;
@@ -57,12 +59,8 @@ impl RefUnwindSafe for TrialHost {}
 
 #[derive(Default)]
 struct State {
+    stage: Stage,
     batch: Batch,
-    /// Whether the integration has locked the mark.
-    has_started: bool,
-    /// The running decision, and when it began.
-    deciding: Option<(Ticket, Time)>,
-    has_read: bool,
     /// The mark that other connections see.
     committed: Mark,
     /// The last transaction that the trial applies from the log, before its decisions or in place of its own records.
@@ -70,18 +68,8 @@ struct State {
     /// The time of the latest `HasNext`.
     asked: Time,
     to_apply: Vec<Transaction>,
-    applying_since: Option<Time>,
     on_interrupt: Option<OnInterrupt>,
-    appending: Option<Appending>,
-    /// Kept between a reply of `Pending` and the next request.
-    verdict: Option<oneshot::Receiver<TrialVerdict>>,
-    /// Whether the log has committed the trial, and the database has not committed the tried rows.
-    needs_commit: bool,
-    /// Whether the tried rows were replaced by those of the log's records.
-    is_applied_again: bool,
     resource: Option<Resource>,
-    /// Whether no decision may begin any more, not even after a restart.
-    is_over: bool,
 }
 
 /// Ends a trial, also if the applier is interrupted or the callbacks panic.
@@ -145,21 +133,24 @@ impl TrialHost {
 
     fn has_next(&self, state: &State, now: Time) -> bool {
         self.queue.shed(now, !state.batch.is_empty());
-        !state.is_over && state.batch.takes_next(&self.queue, now)
+        !matches!(state.stage, Stage::Over) && state.batch.takes_next(&self.queue, now)
     }
 
     fn start(&self, mark: Mark, snapshot_after: Option<Duration>, now: Time) -> TrialReply {
         let mut state = self.state();
-        assert!(state.batch.is_empty(), "a trial restarts before it locks the mark again");
+        let is_restarted =
+            matches!(state.stage, Stage::Locking | Stage::Over) && state.batch.is_empty();
+        assert!(is_restarted, "a trial restarts before it locks the mark again");
         state.batch = Batch::new(mark, now, snapshot_after.map(|after| state.asked + after));
         let missing = self.has_next(&state, now).then(|| self.queue.missing_at(mark));
         let Some(missing) = missing.flatten() else { return TrialReply::No };
-        state.has_started = true;
+        state.stage.advance(Stage::Open);
         state.committed = mark;
         state.batch.is_closed = self.queue.only_catches_up(missing.len());
         state.caught_up_to = missing.last().map(|last| last.id().mark());
         state.batch.start = state.caught_up_to.unwrap_or(mark);
-        let count = state.begin_apply(self.queue.to_apply(&missing), now);
+        state.batch.note_passed(self.queue.passed_events(&missing));
+        let count = state.begin_apply(self.queue.to_apply(&missing), Records::Missing, now);
         TrialReply::Decided { count, end: state.batch.start }
     }
 
@@ -177,7 +168,7 @@ impl TrialHost {
     /// Has the latest decision tried again by itself. Returns `false` if that has been attempted too often.
     fn retry_alone(&self) -> bool {
         let mut state = self.state();
-        state.applying_since = None;
+        state.stop_apply();
         if self.queue.planted.has(ClientBug::FailInSharedTrial) {
             return false;
         }
@@ -192,7 +183,11 @@ impl TrialHost {
         let mut verdict = {
             let mut state = self.state();
             state.end_apply(queue);
-            match state.verdict.take().or_else(|| state.begin_append(queue)) {
+            let waiting = match &mut state.stage {
+                Stage::Appending(appending) => appending.verdict.take(),
+                _ => state.begin_append(queue),
+            };
+            match waiting {
                 Some(verdict) => verdict,
                 None => return state.caught_up_to.map_or(TrialReply::No, TrialReply::Commit),
             }
@@ -204,14 +199,18 @@ impl TrialHost {
         });
         let answer = self.append_is_overdue.run(pin!(answer)).await;
         let mut state = self.state();
+        // The trial may have ended meanwhile.
+        let Stage::Appending(appending) = &mut state.stage else { return TrialReply::No };
         let answer = match answer {
             Some(None) => {
-                state.verdict = Some(verdict);
+                appending.verdict = Some(verdict);
                 return TrialReply::Pending;
             }
             answer => answer.flatten().and_then(Result::ok),
         };
-        match state.appending.take().and(answer) {
+        let is_committed = matches!(answer, Some(TrialVerdict::Committed(_)));
+        state.stage.advance(if is_committed { Stage::Logged } else { Stage::Open });
+        match answer {
             Some(TrialVerdict::Committed(last)) => {
                 let last = last.mark();
                 {
@@ -222,14 +221,13 @@ impl TrialHost {
                 // The callers get their outcomes before the next trial begins.
                 queue.wait_for(last);
                 queue.shared.telemetry.add(Count::Trials, 1);
-                state.needs_commit = true;
                 if state.batch.committed(queue, last) {
                     return TrialReply::Commit(last);
                 }
                 if let Some(records) = queue.to_apply_again(state.committed, last) {
-                    state.is_applied_again = true;
                     state.caught_up_to = Some(last);
-                    let count = state.begin_apply(records, queue.clock.now());
+                    queue.shared.telemetry.add(Count::TrialRollbacks, 1);
+                    let count = state.begin_apply(records, Records::Again, queue.clock.now());
                     return TrialReply::Decided { count, end: last };
                 }
             }
@@ -242,24 +240,43 @@ impl TrialHost {
 
 impl State {
     /// Starts the clock for the records that the integration has to apply next.
-    fn begin_apply(&mut self, records: Vec<Transaction>, now: Time) -> usize {
-        self.applying_since = (!records.is_empty()).then_some(now);
-        self.to_apply = records;
+    fn begin_apply(&mut self, to_apply: Vec<Transaction>, records: Records, since: Time) -> usize {
+        self.stage.advance(if to_apply.is_empty() {
+            Stage::Open
+        } else {
+            Stage::Applying { since, records }
+        });
+        self.to_apply = to_apply;
         self.to_apply.len()
+    }
+
+    /// Stops that clock, and returns when it was started.
+    fn stop_apply(&mut self) -> Option<Time> {
+        let Stage::Applying { since, .. } = self.stage else { return None };
+        self.stage.advance(Stage::Open);
+        Some(since)
     }
 
     /// Stops that clock, after the records were applied and their constraints were checked.
     fn end_apply(&mut self, queue: &Queue) {
-        if let Some(began) = self.applying_since.take() {
+        if let Some(began) = self.stop_apply() {
             queue.state().apply_pace.record(queue.clock.now().since(began));
         }
+    }
+
+    /// Leaves the current stage without a commit of the tried rows.
+    fn abandon(&mut self, queue: &Queue, next: Stage) -> Stage {
+        let ended = self.stage.advance(next);
+        queue.shared.telemetry.add(Count::TrialRollbacks, matches!(ended, Stage::Logged).into());
+        ended
     }
 
     /// Passes the records to the driver, unless there are none.
     fn begin_append(&mut self, queue: &Queue) -> Option<oneshot::Receiver<TrialVerdict>> {
         let (sender, verdict) = oneshot::channel();
         let appending = self.batch.take_append(queue, sender)?;
-        self.appending = Some(Appending::new(queue.clock.now()));
+        let began = queue.clock.now();
+        self.stage.advance(Stage::Appending(Appending { began, reported: began, verdict: None }));
         queue.state().is_appending = true;
         queue.tell(Event::AppendTrial(Box::new(appending)));
         Some(verdict)
@@ -267,10 +284,8 @@ impl State {
 
     /// Forgets the database transaction, and queues its decisions again.
     fn restart(&mut self, queue: &Queue) {
-        self.applying_since = None;
+        self.abandon(queue, Stage::Locking);
         self.caught_up_to = None;
-        // After an interruption, the integration may still be running `apply`.
-        self.has_started &= self.is_over;
         let mut batch = std::mem::take(&mut self.batch);
         batch.protect_members();
         batch.dissolve(queue);
@@ -289,6 +304,12 @@ impl Host for TrialHost {
                 state.asked = now;
                 self.has_next(&state, now)
             }
+            TrialRequest::NextPassedEvent => {
+                let event = self.state().batch.next_passed_event();
+                return Box::pin(std::future::ready(
+                    event.map_or(TrialReply::No, TrialReply::Event),
+                ));
+            }
             TrialRequest::Suspect => self.suspect(now),
             TrialRequest::RetryAlone => self.retry_alone(),
             TrialRequest::Start { mark, snapshot_after } => {
@@ -296,18 +317,23 @@ impl Host for TrialHost {
             }
             TrialRequest::Defer => {
                 let mut state = self.state();
-                if !std::mem::replace(&mut state.is_over, true) {
+                if !matches!(state.abandon(queue, Stage::Over), Stage::Over) {
                     queue.wait_for(state.batch.start);
                 }
                 true
             }
             TrialRequest::Restart => {
+                // The integration may have stopped waiting for a decision.
+                let is_deciding = matches!(self.state().stage, Stage::Deciding(_));
+                if is_deciding {
+                    self.detach_decision();
+                }
                 self.state().restart(queue);
                 true
             }
             TrialRequest::Committed(mark) => {
                 let mut state = self.state();
-                if !state.is_applied_again && std::mem::take(&mut state.needs_commit) {
+                if let Stage::Logged = state.stage.advance(Stage::Open) {
                     state.batch.rows_committed();
                     queue.state().stored = mark;
                 } else if state.caught_up_to.is_some() {
@@ -327,7 +353,7 @@ impl Host for TrialHost {
 
     fn reject(&self, error: CallbackError) {
         let mut state = self.state();
-        state.applying_since = None;
+        state.stop_apply();
         state.batch.reject(error);
     }
 
@@ -340,15 +366,17 @@ impl Host for TrialHost {
     }
 
     fn mark_as_read(&self) {
-        self.state().has_read = true;
+        if let Stage::Deciding(deciding) = &mut self.state().stage {
+            deciding.has_read = true;
+        }
     }
 
     fn has_read(&self) -> bool {
-        self.state().has_read
+        matches!(&self.state().stage, Stage::Deciding(deciding) if deciding.has_read)
     }
 
     fn leave(&self) {
-        if self.state().deciding.is_some() {
+        if let Stage::Deciding(_) = self.state().stage {
             self.left.raise();
         }
     }
@@ -367,13 +395,8 @@ impl Drop for Ending {
         host.append_is_overdue.raise();
         let mut state = host.state();
         state.resource = None;
-        state.appending = None;
         state.caught_up_to = None;
         queue.shared.trial_delays.trial_ended(queue.partition);
-        queue
-            .shared
-            .telemetry
-            .add(Count::TrialRollbacks, std::mem::take(&mut state.needs_commit).into());
         let batch = std::mem::take(&mut state.batch);
         drop(state);
         if batch.guess() == Guess::Unknowable

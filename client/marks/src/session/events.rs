@@ -1,0 +1,189 @@
+//! Remembers the [`Events`] of all releases that use the database, so that none of them loses an event.
+//!
+//! Each event has a row in the marks table, which says whether the database applies it or has passed it. The first
+//! instance to insert the row decides:
+//!
+//! | the row says | an instance that applies the event | an instance that would pass it |
+//! |---|---|---|
+//! | nothing yet | inserts *applied* before its feeds start | inserts *passed*, in the transaction that passes it |
+//! | applied | starts | waits for a newer instance. If it has retired the event, it changes the row to *passed* |
+//! | passed | does not start. If it has confirmed the event, it changes the row to *applied* | passes it |
+//!
+//! The item `*` has such a row too, which counts for every event. An instance reads the rows in each database transaction
+//! that passes an event, so it relies on nothing that a restore or another release may have changed.
+//!
+//! The row's partition number is [hashed](crate::table::rows_for) from the event. In the place of a mark it has a number
+//! with bit 62 set, 60 bits of the event's hash above bit 0, and bit 0 set for *applied*.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use waltz_core_client::{EventHash, Events, TrialReply, TrialRequest};
+use waltz_protocol::id::PartitionId;
+
+use super::{Session, Setback, retry};
+use crate::error::{DeclarationError, Error};
+use crate::planted::MarksBug;
+use crate::skipped::Selection;
+use crate::statement::{Layout, Mode, Purpose};
+use crate::table::rows_for;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Passed = 0,
+    Applied = 1,
+}
+
+/// An event's row, or the free one that it would get.
+#[derive(Debug, Clone, Copy)]
+struct Row {
+    event: EventHash,
+    number: PartitionId,
+    state: Option<State>,
+}
+
+fn value_of(EventHash(hash): EventHash, state: State) -> i64 {
+    (1 << 62 | hash >> 4 << 1 | state as u64).cast_signed()
+}
+
+impl<E> Session<E> {
+    /// Records the applied events before a feed starts. The feeds of an instance share that work. A feed that restarts
+    /// repeats it, because the database may have been restored.
+    pub(super) async fn register_events(&mut self, partition: PartitionId) -> Result<(), Error<E>> {
+        let Some(events) = self.instance.events.clone() else { return Ok(()) };
+        {
+            let started = &mut self.instance.known().registered_feeds;
+            if !started.is_empty() && started.insert(partition) {
+                return Ok(());
+            }
+        }
+        retry!(self, self.try_register(&events))?;
+        self.instance.known().registered_feeds.insert(partition);
+        Ok(())
+    }
+
+    async fn try_register(&mut self, events: &Events) -> Result<(), Setback<E>> {
+        let layout = self.layout().await?;
+        self.begin(Mode::Autocommit).await?;
+        let mut missing = Vec::new();
+        // A release that can't start records none of its events, because older instances would wait at them.
+        for (event, is_confirmed) in events.applied() {
+            let row = self.find_event(layout, EventHash::of(event)).await?;
+            if row.state == Some(State::Passed)
+                && !is_confirmed
+                && !self.options().planted.has(MarksBug::DeclarePassedEvent)
+            {
+                return Err(Error::from(DeclarationError::PassedEvent(event.to_owned())).into());
+            }
+            missing.extend((row.state != Some(State::Applied)).then_some(row));
+        }
+        for row in missing {
+            match self.store_event(layout, row, State::Applied).await {
+                // Another instance may have been first, which the next attempt reads.
+                Err(Setback::Final(_))
+                    if self.find_event(layout, row.event).await?.state.is_some()
+                        && row.state.is_none() =>
+                {
+                    return Err(Setback::transient(
+                        "the row of an event was inserted concurrently",
+                    ));
+                }
+                stored => stored?,
+            }
+        }
+        self.release().await;
+        Ok(())
+    }
+
+    /// Records that the batch passes the events at `offsets`. Returns the first offset that it must not pass, and why.
+    pub(super) async fn pass_events(
+        &mut self,
+        layout: Layout,
+        selection: &Selection,
+        offsets: Range<usize>,
+    ) -> Result<Option<(usize, Error<E>)>, Setback<E>> {
+        let Some(events) = self.instance.events.clone() else { return Ok(None) };
+        let mut checked = BTreeSet::new();
+        for (offset, event) in selection.passed_in(offsets) {
+            let Some(event) = event else {
+                return Ok(Some((offset, DeclarationError::NoEvent.into())));
+            };
+            for item in events.items_of(event) {
+                if !checked.insert(item) {
+                    continue;
+                }
+                let row = self.find_event(layout, EventHash::of(item)).await?;
+                match row.state {
+                    Some(State::Passed) => {}
+                    Some(State::Applied)
+                        if self.options().planted.has(MarksBug::PassNewerEvent) => {}
+                    Some(State::Applied) if !events.is_retired(item) => {
+                        let newer = DeclarationError::NewerEvent(item.to_owned());
+                        return Ok(Some((offset, newer.into())));
+                    }
+                    _ => self.store_event(layout, row, State::Passed).await?,
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the database has recorded as passed all events that the trial has passed since the last call. A trial
+    /// leaves any other event to a batch.
+    pub(super) async fn may_trial_pass_events(
+        &mut self,
+        layout: Layout,
+    ) -> Result<bool, Setback<E>> {
+        while let TrialReply::Event(event) =
+            self.port.ask_client(TrialRequest::NextPassedEvent).await
+        {
+            if self.find_event(layout, event).await?.state != Some(State::Passed)
+                && !self.options().planted.has(MarksBug::TrialPassesNewerEvent)
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn find_event(&mut self, layout: Layout, event: EventHash) -> Result<Row, Setback<E>> {
+        for number in rows_for(&format!("event {:016x}", event.0)) {
+            let Some(stored) = self.read(layout, number).await? else {
+                return Ok(Row { event, number, state: None });
+            };
+            let is_stored =
+                |state: &State| value_of(event, *state).cast_unsigned() == stored.mark.count();
+            if let Some(state) = [State::Passed, State::Applied].into_iter().find(is_stored) {
+                return Ok(Row { event, number, state: Some(state) });
+            }
+        }
+        unreachable!("the rows of a key don't end")
+    }
+
+    /// Fails with a transient error if the row has changed since it was read.
+    async fn store_event(
+        &mut self,
+        layout: Layout,
+        row: Row,
+        state: State,
+    ) -> Result<(), Setback<E>> {
+        let stored = |state| layout.encode(value_of(row.event, state));
+        let partition = row.number;
+        let change = match row.state {
+            None => Purpose::Insert { partition, mark: stored(state) },
+            Some(before) => Purpose::Claim {
+                partition,
+                from: Some(stored(before)),
+                to: stored(state),
+                log: None,
+            },
+        };
+        // Another instance may have stored the same.
+        if self.execute("record an event in the marks table", layout, change).await?.count == 1
+            || self.find_event(layout, row.event).await?.state == Some(state)
+        {
+            return Ok(());
+        }
+        Err(Setback::transient("the row of an event changed concurrently"))
+    }
+}

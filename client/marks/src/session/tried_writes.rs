@@ -1,0 +1,97 @@
+//! Fails a tried decision whose `apply` writes rows that a rebuild would not reproduce.
+//!
+//! Only the records of a decision are checked, before their append. A transaction that is in the log is always applied.
+
+use super::{Session, Setback};
+use crate::dialect::Dialect;
+use crate::error::DeclarationError;
+use crate::guard::{Insert, TriedWrites};
+use crate::owned::OwnedTables;
+use crate::rows::{Column, Constraints, Reading, Scope, Table};
+
+/// Bounds the memory if the application generates its statements.
+const MOST_HARMLESS_INSERTS: usize = 4096;
+
+impl<E> Session<E> {
+    /// Judges the statements of the latest decision's `apply`.
+    pub(super) async fn check_tried_writes(
+        &mut self,
+    ) -> Result<Option<DeclarationError>, Setback<E>> {
+        let writes = self.guard.take_tried_writes();
+        if let Some(table) = undeclared_table(&self.instance.owned, &writes) {
+            return Ok(Some(DeclarationError::UndeclaredTable(table)));
+        }
+        let listed = &self.instance.generated_columns;
+        if let Some(sequence) = writes.sequences.iter().find(|name| !listed.contains(name)) {
+            return Ok(Some(DeclarationError::GeneratedKey(sequence.clone())));
+        }
+        let mut inserts = writes.inserts;
+        {
+            let known = self.instance.known();
+            inserts.retain(|insert| insert.may_omit() && !known.harmless_inserts.contains(insert));
+        }
+        if inserts.is_empty() {
+            return Ok(None);
+        }
+        let column = match self.generated_key(inserts.iter()).await {
+            // Databases without a dialect have no common catalog.
+            Err(Setback::Final(_)) if self.options().dialect == Dialect::Other => None,
+            column => column?,
+        };
+        if column.is_none() {
+            let harmless = &mut self.instance.known().harmless_inserts;
+            if harmless.len() >= MOST_HARMLESS_INSERTS {
+                harmless.clear();
+            }
+            harmless.extend(inserts);
+        }
+        Ok(column.map(DeclarationError::GeneratedKey))
+    }
+
+    /// Asks the catalog for a column that one of the inserts leaves to the database, and that is not exempt.
+    async fn generated_key(
+        &mut self,
+        inserts: impl Iterator<Item = &Insert> + Clone,
+    ) -> Result<Option<String>, Setback<E>> {
+        let targets = OwnedTables::new(inserts.clone().map(|insert| insert.target.to_string()));
+        let listing = Reading::tables(self.options(), Scope::default().owned(&targets));
+        let tables =
+            self.read_rows(listing).await?.map_err(|it| Setback::transient(&it.to_string()))?;
+        let mut suspects: Vec<(&Table, &Column)> = Vec::new();
+        for insert in inserts {
+            let target = OwnedTables::new([insert.target.to_string()]);
+            for table in tables.iter().filter(|table| target.contains(&table.name)) {
+                let is_suspect = |(position, column): &(usize, &Column)| {
+                    let is_computed_key =
+                        column.has_computed_default && table.key.contains(position);
+                    (column.is_generated || is_computed_key)
+                        && insert.omits(&column.name, *position)
+                };
+                let columns = table.columns.iter().enumerate().filter(is_suspect);
+                suspects.extend(columns.map(|(_, column)| (table, column)));
+            }
+        }
+        let name = |(table, column): &(&Table, &Column)| format!("{}.{}", table.name, column.name);
+        suspects.retain(|suspect| !self.instance.generated_columns.contains(&name(suspect)));
+        if suspects.is_empty() {
+            return Ok(None);
+        }
+        let query = Constraints::query(self.options().dialect, &tables);
+        let keys = Constraints::parse(
+            self.query("read the keys", query).await?.text(0).unwrap_or_default(),
+        );
+        Ok(suspects.iter().find(|(table, column)| keys.link_id(table) != Some(column)).map(name))
+    }
+}
+
+/// An ORM follows the foreign keys of a deleted row with statements of its own. Those are as harmless as the database's
+/// `ON DELETE CASCADE`.
+fn undeclared_table(owned: &OwnedTables, writes: &TriedWrites) -> Option<String> {
+    if !owned.is_declared() {
+        return None;
+    }
+    let may_cascade = writes.deleted_from.iter().any(|table| owned.contains(&table.to_string()));
+    let written = writes.filled.iter().chain(writes.changed.iter().filter(|_| !may_cascade));
+    let lasting = written.filter(|table| !writes.created.contains(&table.table));
+    lasting.map(ToString::to_string).find(|table| !owned.contains(table))
+}
