@@ -1,6 +1,8 @@
 """With default settings, a service gets the right result or is refused before any harm is done."""
 
 import contextlib
+import re
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -286,14 +288,17 @@ def test_hooks_run_only_for_what_is_committed_after_the_start(cluster, client, s
     assert sum(sample.value for sample in metrics["waltz_client_skipped_hooks"]) == 5
 
 
-def test_only_a_serving_database_holds_back_retention_and_a_clone_has_its_own_consumer(node, store, new_store):
+def test_only_a_serving_database_holds_back_retention_and_a_clone_has_its_own_consumer(
+    waltz_program, node, store, new_store
+):
     def opened(store):
         return contextlib.closing(waltz.Database(store.connect, {"sold": execute}, tables=[SALES]))
 
     def consumers_after_serving(database):
         with waltz.connect(node, callbacks=database, partitions=[0]) as service:
             service.submit(0, lambda decision: decision.append(sale(5), event="sold"))
-            return set(service.consumer_positions("database."))
+        listing = subprocess.check_output([waltz_program, "consumer", "list", f"--server={node}"], text=True)
+        return set(re.findall(r"database\.\S+", listing))
 
     with opened(store) as serving, opened(new_store(store.kind)) as replayed:
         [original] = consumers_after_serving(serving)
