@@ -12,10 +12,11 @@
 //! has to take one more decision and apply it, through one [`Stall`]. Then the database fails over once more, and
 //! an instance has to notice that although the partitions are quiet.
 //!
-//! `trials/` and `read_models.rs` run other applications on the same database and driver, and `rebuilds.rs` adds a
-//! second database.
+//! `trials/`, `deployments/` and `read_models.rs` run other applications on the same database and driver, and
+//! `rebuilds.rs` adds a second database.
 
 mod database;
+mod deployments;
 mod imports;
 mod read_models;
 mod rebuilds;
@@ -54,6 +55,7 @@ pub(crate) enum Scenario {
     Rules,
     ReadModels,
     Skips,
+    Deployments,
 }
 
 impl Scenario {
@@ -74,6 +76,8 @@ pub(crate) fn prepare(plan: &mut Plan, scenario: Scenario) {
     plan.database_scenario = scenario;
     if plan.database_scenario.has_trials() {
         trials::prepare(plan);
+    } else if scenario == Scenario::Deployments {
+        deployments::prepare(plan);
     }
 }
 
@@ -87,6 +91,9 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     }
     if stage.plan.database_scenario == Scenario::ReadModels {
         return Box::pin(read_models::perform(stage)).await;
+    }
+    if stage.plan.database_scenario == Scenario::Deployments {
+        return Box::pin(deployments::perform(stage)).await;
     }
     let mut random = stage.world.random();
     let database = Database::new(Random::new(random.bits()));

@@ -1,5 +1,6 @@
 //! An instance of the service: a driver of `waltz-marks` on the simulated database, and its decisions.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,31 +12,64 @@ use waltz_client::errors::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
 use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    CallbackError, ClientCallbacks, CreationId, Entity, FeedStart, ImportStep, LockKind, LogFork,
-    Mark, PartitionId, Planted, SkipRecords, SkipRule, Transaction, TransactionBuilder,
+    Backlog, CallbackError, ClientCallbacks, CreationId, Entity, EventKind, Events, FeedStart,
+    ImportStep, LockKind, LogFork, Mark, PartitionId, Planted, Transaction, TransactionBuilder,
     TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::rows::{Comparison, ReadStep, Scope};
 use waltz_marks::{
-    Applied, Backend, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation, Options,
-    Position, Reply, Selection, SkipTransactions, Skipped, Step, TrialStep, WATCH_AFTER,
+    Applied, Backend, Content, Error, Failure, FailureKind, Guard, Loaded, Marks, Next, Operation,
+    Options, Position, Reply, SkipTransactions, Step, TrialStep, WATCH_AFTER,
 };
 
 use super::database::{Connection, Database};
+use super::deployments::{self, Release};
 use super::read_models::{self, Numbers};
 use super::rows_lock;
-use super::trials::{Posting, UNKNOWN_EVENT};
+use super::trials::{ORDER, Posting, UNKNOWN_EVENT};
 
 /// What an instance applies.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Application {
     /// Inserts a row for each transaction.
     Rows,
-    /// Applies [postings](Posting) to accounts, and skips the records of workers.
+    /// Applies [postings](Posting) to accounts.
     Accounts(Trials),
     /// Like `Rows`, and also keeps the changes of [entities](Numbers).
     ReadModel,
+    /// Applies the events that a release of a shop declares.
+    Shop(Release, Trials),
+}
+
+impl Application {
+    fn events(self) -> Events {
+        match self {
+            Self::Rows => Events::all(),
+            Self::Accounts(_) => Events::new([Events::NONE, ORDER]),
+            Self::ReadModel => Events::of_read_model(),
+            Self::Shop(release, _) => release.events(),
+        }
+    }
+
+    fn trials(self) -> Trials {
+        match self {
+            Self::Accounts(trials) | Self::Shop(_, trials) => trials,
+            Self::Rows | Self::ReadModel => Trials::Off,
+        }
+    }
+
+    /// A table that lists every transaction before the mark also needs rows for Waltz's own records. So these are
+    /// presented as transactions without an event.
+    fn content(self, transaction: &Transaction) -> Content<'_> {
+        let lists_all = matches!(self, Self::Rows | Self::ReadModel);
+        let is_own = transaction.event_kind() != EventKind::Application;
+        Content {
+            event: transaction.event().filter(|_| !(lists_all && is_own)),
+            import: None,
+            group_continues: transaction.group_continues(),
+        }
+    }
 }
 
 /// Whether an instance has trials, and how those of different partitions run.
@@ -58,6 +92,7 @@ pub(crate) struct Service {
     instance: u32,
     marks: Marks,
     application: Application,
+    has_consumer: bool,
 }
 
 /// A trial's database transaction, as a decision gets it.
@@ -80,15 +115,13 @@ impl Service {
         instance: u32,
         options: Options,
     ) -> Self {
-        let marks = Marks::new(options).cleaning_up();
-        let marks = match application {
-            Application::Accounts(Trials::InTurns) => marks.with_trials(),
-            Application::Accounts(Trials::InParallel) => {
-                marks.with_trials().with_independent_partitions()
-            }
-            _ => marks,
+        let marks = Marks::new(options).declaring(application.events()).cleaning_up();
+        let marks = match application.trials() {
+            Trials::Off => marks,
+            Trials::InTurns => marks.with_trials(),
+            Trials::InParallel => marks.with_trials().with_independent_partitions(),
         };
-        Self { database, instance, marks, application }
+        Self { database, instance, marks, application, has_consumer: true }
     }
 
     pub(super) fn skipping_import(self, setting: &str) -> Self {
@@ -99,12 +132,9 @@ impl Service {
         Self { marks: self.marks.skipping_transactions(transactions), ..self }
     }
 
-    fn skip_rule(&self) -> SkipRule {
-        let records = match self.application {
-            Application::Rows | Application::ReadModel => SkipRecords::Nothing,
-            Application::Accounts(_) => SkipRecords::Workers,
-        };
-        SkipRule { records, ..SkipRule::default() }
+    /// Like a database in memory, this one holds back no retention.
+    pub(crate) fn without_consumer(self) -> Self {
+        Self { has_consumer: false, ..self }
     }
 
     pub(super) fn database(&self) -> &Database {
@@ -180,6 +210,7 @@ impl Service {
                         Ok(()) => self.apply(open, guard, backend, &transaction).await,
                         failed => failed,
                     },
+                    Application::Shop(..) => deployments::apply(&transaction, open, guard).await,
                     Application::Accounts(_) => {
                         let applying = Posting::apply(&transaction, open, guard);
                         // Like a driver, this ends a statement but not the application's own code.
@@ -318,16 +349,36 @@ fn callback_error(error: Error<()>) -> CallbackError {
         Error::Application { reason, .. } if reason == UNKNOWN_EVENT => {
             NotYetKnown::new(error).into()
         }
+        _ if error.is_left_to_newer() => NotYetKnown::new(error).into(),
         _ if error.went_back() => DatabaseWentBack::new(error).into(),
         _ => error.into(),
     }
 }
 
 impl ClientCallbacks for Service {
+    fn events(&self) -> Option<Events> {
+        Some(self.application.events())
+    }
+
+    async fn identify_database(&self) -> Result<Option<String>, CallbackError> {
+        if !self.has_consumer {
+            return Ok(None);
+        }
+        self.drive(self.marks.identify(), &[]).await.0.map_err(callback_error)
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        self.marks.on_backlog(partition, backlog);
+    }
+
+    fn take_skipped_hook_count(&self) -> u64 {
+        self.marks.take_skipped_hook_count()
+    }
+
     fn trials(&self) -> Option<TrialSettings> {
-        let settings = TrialSettings { service: "accounts".to_owned(), skip: self.skip_rule() };
-        matches!(self.application, Application::Accounts(Trials::InTurns | Trials::InParallel))
-            .then_some(settings)
+        let events = self.application.events();
+        let settings = TrialSettings { service: events.service_name(), events };
+        (self.application.trials() != Trials::Off).then_some(settings)
     }
 
     async fn run_trial(&self, trial: Trial) -> Result<(), CallbackError> {
@@ -455,21 +506,11 @@ impl ClientCallbacks for Service {
             let partition = rest[0].partition();
             let first = rest[0].id();
             self.database.begin_batch(self.instance, partition);
-            let rule = self.skip_rule();
-            let mut skipped = Vec::new();
-            let mut selected = Vec::new();
-            for (offset, one) in rest.iter().enumerate() {
-                match rule.includes(one.event(), None) {
-                    true => {
-                        skipped.push(Skipped { offset, group_continues: one.group_continues() })
-                    }
-                    false => selected.push(one.clone()),
-                }
-            }
+            let contents = Vec::from_iter(rest.iter().map(|one| self.application.content(one)));
+            let (selection, chosen) = self.marks.select(&BTreeSet::new(), &contents);
+            let selected = Vec::from_iter(chosen.iter().map(|it| rest[it.offset].clone()));
             let repairs = repairs_of_resolved(rest.iter().map(Transaction::event));
-            let contents = rest.iter().map(|one| (one.event(), false));
-            let selection =
-                Selection::without(skipped).with_contents(contents).with_repairs(repairs);
+            let selection = selection.with_repairs(repairs);
             let operation = self.marks.apply_selected(partition, first, left, selection);
             let (Applied { count, error }, _) = self.drive(operation, &selected).await;
             let is_missing = |id: &TransactionId| !self.database.has_applied(partition, *id);
@@ -502,6 +543,7 @@ impl TransactionContext for CountRows {
         let query = |open: Arc<Connection>| async move { open.count_rows(partition).await };
         let (mark, count) =
             self.service.read_snapshot(partition, builder.high_water_mark(), query).await?;
+        builder.note_database_read();
         builder.computed_at(mark).data_bytes(count.to_string());
         builder.lock(LockKind::Write, rows_lock());
         Ok(true)

@@ -258,6 +258,7 @@ impl Overrides {
             (Scenario::Rebuilds, databases::Scenario::Rebuilds),
             (Scenario::ReadModels, databases::Scenario::ReadModels),
             (Scenario::Skips, databases::Scenario::Skips),
+            (Scenario::Deployments, databases::Scenario::Deployments),
         ]);
         if let Some(scenario) = databases {
             databases::prepare(plan, scenario);

@@ -98,6 +98,9 @@ scenarios! {
     ReadModels "read-models" databases;
     /// An operator has bad transactions skipped, beside instances that lack the setting. Then a rebuild skips them too.
     Skips "skips" databases;
+    /// Releases with different events are rolled out and back on a database that fails over and is restored. Every
+    /// third seed pauses and clones the service while retention trims. The cluster has one node.
+    Deployments "deployments" databases;
     /// Instances decide on entities, with rival layouts, colliding keys, repairs and retention.
     Entities "entities" entities;
     /// Processes that are killed and paused share jobs, timers and messages. Also combines with `restores`.

@@ -185,6 +185,13 @@ fn a_database_skips_exactly_the_named_transactions_beside_instances_without_the_
 }
 
 #[test]
+fn deployments_and_restores_lose_no_event_repeat_no_hook_and_hold_back_retention() {
+    let runs = assert_passes("deployments", 12, 0..300);
+    runs.assert_commit_more_than(10_000);
+    runs.assert_first_is_repeatable();
+}
+
+#[test]
 fn kafka_groups_rebalance_and_never_resume_before_a_commit() {
     let runs = assert_passes("kafka-groups", 1, 0..25);
     runs.assert_commit_more_than(1_500);

@@ -8,9 +8,7 @@ use waltz_client::{PartitionId, Transaction};
 use waltz_marks::{Cell, Dialect, Failure, Mode, Purpose, Rows, Statement};
 
 use super::locks::TableLock;
-use super::{
-    Database, FIRST_IMPORT_ROW, Partition, ROUND_TRIP, Session, Stall, State, TAKEOVER, error, lost,
-};
+use super::{Database, Partition, ROUND_TRIP, Session, Stall, State, TAKEOVER, error, lost};
 use crate::databases::read_models;
 
 /// A connection. Dropping it rolls its transaction back.
@@ -85,7 +83,9 @@ impl Connection {
         }
         let mut state = self.database.lock();
         let migrations = state.migrations.len();
-        Ok(if sql.contains("set_config('waltz.role'") {
+        Ok(if sql.contains("AS database_name") {
+            row(["app".to_owned(), format!("host-{}", state.host), state.server.to_string()])
+        } else if sql.contains("set_config('waltz.role'") {
             fix_snapshot(&mut state, self.number)?;
             state.session(self.number)?.has_savepoint = true;
             Rows::default()
@@ -103,7 +103,7 @@ impl Connection {
         } else if sql.to_lowercase().starts_with("select concat_ws") {
             // Only migrations use up transaction ids here.
             let xmin = state.session(self.number)?.migrations.unwrap_or(migrations);
-            row([format!("0 {} 0 {xmin}", self.number)])
+            row([format!("{} {} 0 {xmin}", state.server, self.number)])
         } else {
             Rows::default()
         })
@@ -154,7 +154,7 @@ impl Connection {
             self.database.lock().session(self.number)?.is_aborted = false;
         }
         self.round_trip().await?;
-        if let Some(rows) = self.access_repair(purpose)? {
+        if let Some(rows) = self.access_record(purpose).await? {
             return Ok(rows);
         }
         let is_postgres = self.database.dialect() == Dialect::Postgres;
@@ -221,24 +221,6 @@ impl Connection {
         Ok(Rows { count: changed.into(), first: Vec::new() })
     }
 
-    /// Executes a statement if it is about the row of a repair, which only a batch reads or inserts.
-    fn access_repair(&self, purpose: &Purpose) -> Result<Option<Rows>, Failure> {
-        let mut state = self.database.lock();
-        let Some((_, locked)) = &mut state.session(self.number)?.locked else { return Ok(None) };
-        Ok(match *purpose {
-            Purpose::Read { partition } if partition.0 >= FIRST_IMPORT_ROW => {
-                let first =
-                    Vec::from_iter(locked.repairs.get(&partition).copied().map(Cell::Number));
-                Some(Rows { count: first.len() as u64, first })
-            }
-            Purpose::Insert { partition, mark } if partition.0 >= FIRST_IMPORT_ROW => {
-                locked.repairs.entry(partition).or_insert(mark);
-                Some(Rows { count: 1, first: Vec::new() })
-            }
-            _ => None,
-        })
-    }
-
     async fn lock_mark(&self, partition: PartitionId) -> Result<(), Failure> {
         let before = self.read(partition)?.next_id;
         self.await_mark(partition).await?;
@@ -291,6 +273,18 @@ impl Connection {
         self.change(partition, |stored| stored.changes.extend(rows)).await
     }
 
+    pub(in crate::databases) async fn insert_serial(
+        &self,
+        partition: PartitionId,
+        serial: u64,
+    ) -> Result<(), Failure> {
+        self.round_trip().await?;
+        if self.write_table().await? {
+            self.change(partition, |stored| stored.serials.push(serial)).await?;
+        }
+        Ok(())
+    }
+
     pub(crate) async fn count_rows(&self, partition: PartitionId) -> Result<usize, Failure> {
         self.round_trip().await?;
         Ok(if self.read_table().await? { self.read(partition)?.rows.len() } else { 0 })
@@ -300,8 +294,13 @@ impl Connection {
     pub(crate) async fn commit(&self) -> Result<(), Failure> {
         self.round_trip().await?;
         let mut state = self.database.lock();
+        let hooks = std::mem::take(&mut state.session(self.number)?.hooks);
         state.end(self.number, true)?;
-        if state.strikes(10) { Err(lost()) } else { Ok(()) }
+        if state.strikes(10) {
+            return Err(lost());
+        }
+        state.run_hooks(hooks);
+        Ok(())
     }
 
     /// In some runs, now and then commits or rolls back as an application could on the raw

@@ -39,6 +39,7 @@ impl TableLock {
 impl Session {
     fn has_locked(&self, partition: PartitionId) -> bool {
         self.locked.as_ref().is_some_and(|(locked, _)| *locked == partition)
+            || self.records.contains_key(&partition)
     }
 }
 

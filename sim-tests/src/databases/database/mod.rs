@@ -12,9 +12,12 @@
 mod accounts;
 mod connection;
 mod days;
+mod hooks;
 mod locks;
 mod migrations;
 mod reading;
+mod records;
+mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,7 +30,7 @@ use days::Insertion;
 use locks::TableLock;
 use madsim::time::{Instant, sleep};
 pub(super) use migrations::Migration;
-use waltz_client::{CreationId, PartitionId, ReqId, TransactionId};
+use waltz_client::{CreationId, Mark, PartitionId, ReqId, TransactionId};
 use waltz_core::time::Random;
 use waltz_marks::{Dialect, Failure, FailureKind, Mode};
 
@@ -50,8 +53,8 @@ struct Partition {
     accounts: Accounts,
     /// The rows of a read model of entities.
     changes: Vec<read_models::Row>,
-    /// The rows of the marks table that record this partition's repairs. They commit together with its mark.
-    repairs: BTreeMap<PartitionId, i64>,
+    /// The rows of the application whose releases are deployed. Each has the serial number of a transaction.
+    serials: Vec<u64>,
 }
 
 type Tables = BTreeMap<PartitionId, Partition>;
@@ -77,6 +80,10 @@ struct Session {
     mode: Mode,
     /// The partition that the transaction has locked, with its changes.
     locked: Option<(PartitionId, Partition)>,
+    /// The transaction's changes to the rows of the marks table that belong to no partition. It has locked them.
+    records: BTreeMap<PartitionId, i64>,
+    /// The serial numbers of the transactions whose hooks run after the commit.
+    hooks: Vec<u64>,
     /// The strongest lock that the transaction has taken on the whole marks table.
     table_lock: Option<TableLock>,
     awaits_table: bool,
@@ -105,6 +112,12 @@ struct Session {
 
 struct State {
     dialect: Dialect,
+    /// The number of the server's host.
+    host: u64,
+    /// A number that differs for each server that has had the database.
+    server: u64,
+    /// The hooks that have run. A failover does not undo them.
+    hooks: BTreeSet<u64>,
     migrations: Vec<Migration>,
     is_migrating: bool,
     /// The committed rows of the table that partitions share, and those of the standby.
@@ -161,6 +174,9 @@ impl Database {
     pub(crate) fn new(mut random: Random) -> Self {
         Self(Arc::new(Mutex::new(State {
             dialect: Dialect::MySql,
+            host: 0,
+            server: 0,
+            hooks: BTreeSet::new(),
             migrations: Vec::new(),
             insertions: Vec::new(),
             standby_insertions: Vec::new(),
@@ -207,6 +223,8 @@ impl Database {
             instance,
             mode,
             locked: None,
+            records: BTreeMap::new(),
+            hooks: Vec::new(),
             table_lock: None,
             awaits_table: false,
             is_serializable: false,
@@ -279,6 +297,10 @@ impl Database {
         self.lock().has_faults = false;
     }
 
+    pub(super) fn resume_faults(&self) {
+        self.lock().has_faults = true;
+    }
+
     /// Returns `true` once in so many calls, while there are faults.
     pub(super) fn strikes(&self, one_in: u64) -> bool {
         self.lock().strikes(one_in)
@@ -316,6 +338,13 @@ impl Database {
 
     pub(super) fn changes(&self, partition: PartitionId) -> Vec<read_models::Row> {
         self.lock().tables.get(&partition).map(|stored| stored.changes.clone()).unwrap_or_default()
+    }
+
+    /// A partition's committed mark, and the serial numbers in its rows.
+    pub(super) fn serials(&self, partition: PartitionId) -> (Mark, Vec<u64>) {
+        let stored = self.lock().tables.get(&partition).cloned().unwrap_or_default();
+        let next = TransactionId(stored.next_id.unwrap_or(0).cast_unsigned());
+        (Mark::before(next), stored.serials)
     }
 
     pub(super) fn applied(&self) -> u64 {
@@ -418,6 +447,8 @@ impl State {
         session.migrations = None;
         session.has_used_table = false;
         (session.scope, session.saved) = Default::default();
+        session.hooks.clear();
+        let records = std::mem::take(&mut session.records);
         let instance = session.instance;
         let Some((partition, changed)) = session.locked.take().filter(|_| commits) else {
             return Ok(());
@@ -444,6 +475,9 @@ impl State {
         }
         self.collisions.remove(&(instance, partition));
         self.tables.insert(partition, changed);
+        for (row, value) in records {
+            self.tables.entry(row).or_default().next_id = Some(value);
+        }
         Ok(())
     }
 }

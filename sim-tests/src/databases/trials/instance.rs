@@ -19,7 +19,7 @@ use crate::databases::database::{Connection, Database};
 use crate::databases::service::{Application, Lease, Service, Trials};
 
 /// The event of plain appends, each of which is a job.
-pub(super) const ORDER: &str = "order";
+pub(crate) const ORDER: &str = "order";
 
 /// What all instances share.
 #[derive(Clone)]

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use instance::Deployment;
+pub(super) use instance::ORDER;
 use madsim::time::sleep;
 use oracle::Oracle;
 pub(super) use posting::{Posting, UNKNOWN_EVENT};

@@ -115,7 +115,7 @@ impl Posting {
                 guarded(guard, "INSERT INTO days (day) VALUES (?)", insert).await?
             }
             Effect::Hangs => sleep(HANG).await,
-            Effect::RegistersHook => guard.request_commit(),
+            Effect::RegistersHook => _ = guard.request_commit(),
             Effect::ChangesSetting => {
                 guarded(guard, SET_TENANT, async { connection.hide_rows() }).await?
             }

@@ -13,6 +13,7 @@ use crate::cluster::LIMITS;
 use crate::databases::database::ACCOUNTS;
 
 /// All writers lock the accounts below this one. Only tried decisions change the others, and they declare no lock.
+/// They don't report their reads to the client, which would refuse them, so that only the trial protects them.
 pub(super) const FIRST_UNLOCKED: usize = 3;
 pub(super) const OWN_ERROR: &str = "the decision raises an error";
 

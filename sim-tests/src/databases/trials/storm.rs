@@ -9,7 +9,7 @@ use anyhow::Context;
 use futures_util::future::{join_all, select, try_join_all};
 use madsim::task::JoinHandle;
 use madsim::time::{Instant, sleep, timeout};
-use waltz_client::workers::WorkerOptions;
+use waltz_client::workers::{WorkerOptions, WorkerStart};
 use waltz_client::{Outcome, PartitionId};
 use waltz_core::time::Random;
 use waltz_marks::Dialect;
@@ -127,7 +127,11 @@ async fn call(instance: &Instance, mut random: Random, dialect: Dialect, end: In
 }
 
 async fn handle_jobs(instance: &Instance, mut random: Random) {
-    let options = WorkerOptions::new("post").event(ORDER).backoff(PAUSE / 4).lease(3 * PAUSE);
+    let options = WorkerOptions::new("post")
+        .event(ORDER)
+        .start(WorkerStart::Beginning)
+        .backoff(PAUSE / 4)
+        .lease(3 * PAUSE);
     loop {
         let worker = instance.client.worker(options.clone()).await;
         while let Ok(worker) = &worker

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use futures_util::future::{join, join_all};
 use madsim::time::{Instant, sleep, timeout};
-use waltz_client::workers::{Timer, WorkerOptions};
+use waltz_client::workers::{Timer, WorkerOptions, WorkerStart};
 use waltz_client::{Outcome, PartitionId, Query};
 use waltz_runtime_sim::SimHost;
 
@@ -219,8 +219,10 @@ async fn burst(instance: &Instance, database: &Database) -> anyhow::Result<()> {
 
 /// A closing worker commits a result that waits behind other decisions for longer than a lease.
 async fn closing_worker(instance: &Instance) -> anyhow::Result<()> {
-    let worker =
-        instance.client.worker(WorkerOptions::new("post").event(ORDER).lease(PAUSE)).await?;
+    let worker = instance
+        .client
+        .worker(WorkerOptions::new("post").event(ORDER).start(WorkerStart::Beginning).lease(PAUSE))
+        .await?;
     instance.append(Request::default());
     let job = worker.next().await.context("the worker ends")?;
     let others = join_all([(); 5].map(|()| instance.submit(lasting(PAUSE))));

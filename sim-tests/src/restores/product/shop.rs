@@ -169,6 +169,7 @@ impl Process {
             let database = self.state().database.clone();
             database.disconnect(0);
             let copy = databases::Service::new(database, 0, random.bits(), config.planted);
+            let copy = copy.without_consumer();
             if let Ok(client) = Client::connect_on(host.runtime(), config.clone(), copy).await {
                 let work = Box::pin(self.work(&client, is_busy, Random::new(random.bits())));
                 let problem = match select(work, Box::pin(until_ended(&client))).await {
