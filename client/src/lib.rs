@@ -231,8 +231,8 @@ pub use values::{classify, planted, trial};
 #[doc(hidden)]
 pub use waltz_core_client::Treatment;
 pub use waltz_core_client::{
-    Backlog, ClientConfig, DatabaseFact, EventKind, Events, FeedStart, InDoubt, LogFork,
-    Partitions, Resolution, Start, StoredFact, Token,
+    ClientConfig, DatabaseFact, EventKind, Events, FeedStart, InDoubt, LogFork, Partitions,
+    Resolution, Start, StoredFact, Token,
 };
 pub use waltz_protocol::id::{
     ClientId, ClusterKey, CreationId, Mark, PartitionId, ReqId, TransactionId,

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use waltz_client::errors::FeedError;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    Backlog, CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart,
-    ImportStep, LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart, ImportStep,
+    LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
 };
 
 use crate::asking::{Answer, Asking};
@@ -185,9 +185,9 @@ impl ClientCallbacks for Callbacks {
         Ok(table.marks().consumer())
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
         if let Some(table) = &self.table {
-            table.marks().on_backlog(partition, backlog);
+            table.marks().on_backlog(partition, end);
         }
     }
 

@@ -86,6 +86,14 @@ pub enum Error<E> {
         /// The transaction that the client would apply next.
         id: TransactionId,
     },
+    /// The database has another server than when the feed started, or has lost its record of the declared events.
+    #[error(
+        "partition {partition}: the database was restarted, restored or failed over since the feed started"
+    )]
+    Replaced {
+        /// The partition.
+        partition: PartitionId,
+    },
     /// The row names another log than the one that the client follows.
     #[error(
         "partition {partition}: the database follows log {stored}, but the server has log {log}"
@@ -203,7 +211,10 @@ impl<E> Error<E> {
     /// Whether the database is no longer in the state that the client knew. The client then has to
     /// read the mark again, and go on from there.
     pub fn went_back(&self) -> bool {
-        matches!(self, Self::Gap { .. } | Self::OtherLog { has_changed: true, .. })
+        matches!(
+            self,
+            Self::Gap { .. } | Self::Replaced { .. } | Self::OtherLog { has_changed: true, .. }
+        )
     }
 }
 

@@ -13,9 +13,9 @@ use waltz_protocol::time::Random;
 
 use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
+use crate::feeds::Feeds;
 use crate::generated_columns::GeneratedColumns;
 use crate::guard::Insert;
-use crate::hooks::Hooks;
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::owned::OwnedTables;
@@ -45,11 +45,10 @@ pub(crate) struct Known {
     pub(crate) awaited_imports: BTreeSet<String>,
     pub(crate) skips: Skips,
     pub(crate) collisions: Collisions,
-    /// The partitions whose feeds have started with the declared events recorded.
-    pub(crate) registered_feeds: BTreeSet<PartitionId>,
     /// The name of the database's consumer, when it was last identified.
     pub(crate) consumer: Option<String>,
-    pub(crate) hooks: Hooks,
+    pub(crate) is_identified: bool,
+    pub(crate) feeds: Feeds,
     /// The inserts of `apply` for which the catalog has shown that they generate no key.
     pub(crate) harmless_inserts: BTreeSet<Insert>,
     /// It is cleared if the role may not lock the marks table or take advisory locks.
@@ -125,9 +124,9 @@ impl Instance {
             awaited_imports: BTreeSet::new(),
             skips: Skips::default(),
             collisions: Collisions::default(),
-            registered_feeds: BTreeSet::new(),
             consumer: None,
-            hooks: Hooks::default(),
+            is_identified: false,
+            feeds: Feeds::default(),
             harmless_inserts: BTreeSet::new(),
             may_use_optional_locks: true,
             longest_steps: BTreeMap::new(),

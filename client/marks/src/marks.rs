@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
-use waltz_core_client::{Backlog, DatabaseFact, Events, LogFork, StoredFact};
+use waltz_core_client::{DatabaseFact, Events, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::backend::Backend;
@@ -130,14 +130,15 @@ impl Marks {
         std::mem::take(&mut self.instance.known().skips.uncounted)
     }
 
-    /// Takes the client's report of the transactions whose after-commit hooks may have run already.
-    pub fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        self.instance.known().hooks.set_backlog(partition, backlog);
+    /// Takes the client's report of where the log ended when the feed started. The after-commit hooks up to there may have
+    /// run already. `None` means that the feed has not reached that mark.
+    pub fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        self.instance.known().feeds.backlog_ends.insert(partition, end);
     }
 
     /// Returns for how many transactions [`Guard::request_commit`] has refused the hooks since the last call.
     pub fn take_skipped_hook_count(&self) -> u64 {
-        std::mem::take(&mut self.instance.known().hooks.skipped)
+        std::mem::take(&mut self.instance.known().feeds.skipped_hooks)
     }
 
     /// The latest result of [`Self::identify`].
@@ -188,7 +189,7 @@ impl Marks {
     }
 
     /// Returns the name of the consumer that holds back retention for this database. A clone of the database gets another
-    /// name, and a database in memory none.
+    /// name, and a database in memory none. Repeated calls also notice a restore or a failover that no mark shows.
     pub fn identify<E: Send + 'static>(&self) -> Operation<Result<Option<String>, Error<E>>, E> {
         self.start(|mut session| async move { session.identify_database().await })
     }

@@ -13,8 +13,8 @@ use waltz_client::trial::{Trial, TrialSettings};
 #[cfg(feature = "entities")]
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    Backlog, CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart,
-    ImportStep, LogFork, Mark, PartitionId, StoredFact, Transaction, TransactionId,
+    CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart, ImportStep,
+    LogFork, Mark, PartitionId, StoredFact, Transaction, TransactionId,
 };
 use waltz_marks::{Applied, Content, Dialect, Marks, Operation, Options, Position, SkipError};
 
@@ -269,8 +269,8 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         self.run(self.shared.marks.identify()).await.map_err(callback_error)
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        self.shared.marks.on_backlog(partition, backlog);
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        self.shared.marks.on_backlog(partition, end);
     }
 
     fn take_skipped_hook_count(&self) -> u64 {

@@ -65,6 +65,14 @@ pub enum SqlError {
         /// The transaction that the client would apply next.
         id: TransactionId,
     },
+    /// The database may have lost transactions, so the client restarts the partition's feed.
+    #[error(
+        "partition {partition}: the database was restarted, restored or failed over since the feed started"
+    )]
+    Replaced {
+        /// The partition.
+        partition: PartitionId,
+    },
     /// The table holds a negative id. Below -1, it was left by [`Self::TransactionEnded`].
     #[error("{}", describe_invalid_mark(*partition, *stored))]
     NotAMark {
@@ -151,6 +159,7 @@ pub(crate) fn sql_error(error: MarksError) -> SqlError {
             "apply a transaction",
             Cause::Database(sqlx::Error::InvalidArgument(error.to_string())),
         ),
+        MarksError::Replaced { partition } => SqlError::Replaced { partition },
         MarksError::RowChanged { .. } => {
             database("store which log is followed", Cause::Database(sqlx::Error::RowNotFound))
         }

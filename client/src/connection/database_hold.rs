@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use tokio::sync::{Notify, OnceCell};
-use waltz_core_client::Backlog;
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::wire::OperatorRequest;
 use waltz_runtime::Clock;
@@ -77,10 +76,7 @@ pub(crate) fn report_backlog(
         && let Ok(Some(progress)) = shared.inspect(|machine| machine.progress(partition))
     {
         let end = progress.backlog_end.filter(|_| !shared.database_hold.is_rebuild());
-        callbacks.on_backlog(
-            partition,
-            Backlog { end, received: progress.received.unwrap_or_default() },
-        );
+        callbacks.on_backlog(partition, end);
     }
 }
 
@@ -110,7 +106,7 @@ pub(crate) async fn run(
     loop {
         if clock.now() >= due {
             due = clock.now() + PERIOD;
-            mover.identify(&shared, &*callbacks.upgrade()?).await;
+            mover.identify(&*callbacks.upgrade()?).await;
         }
         let mut pause = due.since(clock.now());
         match mover.move_all(&handle()?).await {
@@ -129,10 +125,7 @@ pub(crate) async fn run(
 
 impl Mover {
     /// Asks the database for its consumer's name again. While it does not answer, it applies nothing either.
-    async fn identify(&mut self, shared: &Shared, callbacks: &dyn AnyCallbacks) {
-        for partition in shared.marks.partitions() {
-            report_backlog(shared, callbacks, partition);
-        }
+    async fn identify(&mut self, callbacks: &dyn AnyCallbacks) {
         let Ok(Some(name)) = callbacks.identify_database().await else { return };
         if let Some(former) = self.name.replace(name.clone()).filter(|former| *former != name) {
             let held = std::mem::take(&mut self.held).into_keys();

@@ -1,7 +1,7 @@
 //! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
 
 use tokio::sync::Semaphore;
-use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
+use waltz_core_client::{DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::callbacks::{ClientCallbacks, ImportStep};
@@ -130,8 +130,8 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
         self.callbacks.identify_database().await
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        self.callbacks.on_backlog(partition, backlog);
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        self.callbacks.on_backlog(partition, end);
     }
 
     fn take_skipped_hook_count(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use std::future::Future;
 
-use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
+use waltz_core_client::{DatabaseFact, Events, FeedStart, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use crate::values::error::{CallbackError, FeedError};
@@ -236,10 +236,10 @@ pub trait ClientCallbacks: Send + Sync + 'static {
         async { Ok(None) }
     }
 
-    /// Tells the database, before it applies, which transactions may have had their after-commit hooks already. This must
-    /// not block.
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        let _ = (partition, backlog);
+    /// Tells the database, before it applies, where the log ended when the feed started. The after-commit hooks up to
+    /// there may have run already. `None` means that the feed has not reached that mark. This must not block.
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        let _ = (partition, end);
     }
 
     /// Returns for how many transactions the database has skipped the hooks since the last call.

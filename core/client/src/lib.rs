@@ -50,7 +50,7 @@ pub use fact::{DatabaseFact, StoredFact};
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
 pub use machine::{ClientMachine, ResolvedLog};
 pub use pace::Pace;
-pub use partition::{Backlog, Obstacle, PartitionProgress};
+pub use partition::{Obstacle, PartitionProgress};
 pub use trial::{TrialAppend, TrialReply, TrialRequest, TrialVerdict};
 
 pub mod planted;

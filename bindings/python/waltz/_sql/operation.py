@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Generic, NamedTuple
 
-from .._errors import DatabaseError, DatabaseWentBack, StaleSnapshot, TimedOut
+from .._errors import DatabaseError, DatabaseWentBack, NotYetKnown, StaleSnapshot, TimedOut
 from .._execution.callbacks import logger
 from .._native import Object, ProcessLocal, Transaction
 from .._support.tracing import applying
@@ -18,7 +18,12 @@ from .watchdog import Interruption, Watch
 
 _SECONDS_BEFORE_PROBE = 2
 _APPLICATION_STEPS = ("apply", "apply_together", "apply_tried", "apply_all", "load")
-_ERRORS: dict[str, type[Exception]] = {"went_back": DatabaseWentBack, "stale": StaleSnapshot, "check": AssertionError}
+_ERRORS: dict[str, type[Exception]] = {
+    "went_back": DatabaseWentBack,
+    "not_yet_known": NotYetKnown,
+    "stale": StaleSnapshot,
+    "check": AssertionError,
+}
 
 
 class Options(NamedTuple):

@@ -84,6 +84,9 @@ impl<E> Session<E> {
         selection: Selection,
     ) -> Applied<E> {
         self.forget_rejection(partition);
+        if let Err(error) = self.check_feed(partition) {
+            return Applied { count: 0, error: Some(error) };
+        }
         let applied = self.apply_or_observe(partition, first, count, selection).await;
         self.report_skips(partition, first.0..first.0.saturating_add(applied.count as u64)).await;
         applied
@@ -164,10 +167,10 @@ impl<E> Session<E> {
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
+                    self.count_skipped_hooks(partition);
                     let mut known = self.instance.known();
                     known.batch_limit(partition).committed();
                     known.collisions.committed();
-                    known.hooks.skipped += self.guard.take_skipped_hooks();
                     progress.applied(end);
                 }
                 Attempt::AppliedElsewhere(applied) => {
@@ -336,11 +339,11 @@ impl<E> Session<E> {
         together: bool,
     ) -> Result<Attempt<E>, Setback<E>> {
         let &Options { dialect, planted, .. } = self.options();
-        if let Some((offset, error)) =
-            self.pass_events(layout, batch.selection, batch.offsets.clone()).await?
-        {
-            return Ok(Attempt::Rejected(offset, error));
-        }
+        let passed =
+            match self.find_passed_events(layout, batch.selection, batch.offsets.clone()).await? {
+                ControlFlow::Continue(passed) => passed,
+                ControlFlow::Break((offset, error)) => return Ok(Attempt::Rejected(offset, error)),
+            };
         if matches!(dialect, Dialect::MySql | Dialect::Sqlite) {
             self.execute(MOVE_MARK, layout, Purpose::Savepoint).await?;
         }
@@ -352,15 +355,17 @@ impl<E> Session<E> {
         let length = end - batch.offsets.start;
         let last = bigint(partition, TransactionId(batch.first.0 + (length as u64 - 1)))?;
         // After a failed statement, only a separate check can tell an aborted transaction from one that has ended.
-        // Repairs and skips need it too, because they must only be recorded in the transaction that has made the claim.
+        // Repairs, skips and events need it too: they must only be recorded in the transaction that has made the claim.
         let applied = batch.offsets.start..end;
-        let has_records =
-            !batch.selection.repairs.is_empty() || batch.selection.has_named(&applied);
+        let has_records = !batch.selection.repairs.is_empty()
+            || batch.selection.has_named(&applied)
+            || !passed.is_empty();
         if (self.guard.has_failed() || has_records || !self.check_with_finish())
             && let Some(failed) = self.check_transaction(layout, false).await?
         {
             return Ok(failed);
         }
+        self.record_passed_events(layout, passed, end).await?;
         self.record_skips(layout, batch.units(), applied.clone()).await?;
         if let Some((offset, error)) =
             self.settle_repairs(layout, partition, batch.first, applied, batch.selection).await?

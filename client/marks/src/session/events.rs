@@ -16,16 +16,17 @@
 //! with bit 62 set, 60 bits of the event's hash above bit 0, and bit 0 set for *applied*.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
 
 use waltz_core_client::{EventHash, Events, TrialReply, TrialRequest};
 use waltz_protocol::id::PartitionId;
 
-use super::{Session, Setback, retry};
+use super::{Session, Setback};
 use crate::error::{DeclarationError, Error};
 use crate::planted::MarksBug;
 use crate::skipped::Selection;
-use crate::statement::{Layout, Mode, Purpose};
+use crate::statement::{Layout, Purpose};
 use crate::table::rows_for;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,29 +43,27 @@ struct Row {
     state: Option<State>,
 }
 
+/// The rows that a batch has to change to *passed*, each with the first offset of its event.
+#[derive(Debug, Default)]
+pub(super) struct Unrecorded(Vec<(usize, Row)>);
+
+impl Unrecorded {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 fn value_of(EventHash(hash): EventHash, state: State) -> i64 {
     (1 << 62 | hash >> 4 << 1 | state as u64).cast_signed()
 }
 
 impl<E> Session<E> {
-    /// Records the applied events before a feed starts. The feeds of an instance share that work. A feed that restarts
-    /// repeats it, because the database may have been restored.
-    pub(super) async fn register_events(&mut self, partition: PartitionId) -> Result<(), Error<E>> {
-        let Some(events) = self.instance.events.clone() else { return Ok(()) };
-        {
-            let started = &mut self.instance.known().registered_feeds;
-            if !started.is_empty() && started.insert(partition) {
-                return Ok(());
-            }
-        }
-        retry!(self, self.try_register(&events))?;
-        self.instance.known().registered_feeds.insert(partition);
-        Ok(())
-    }
-
-    async fn try_register(&mut self, events: &Events) -> Result<(), Setback<E>> {
-        let layout = self.layout().await?;
-        self.begin(Mode::Autocommit).await?;
+    /// Records the applied events, on a connection in autocommit mode.
+    pub(super) async fn register_events(
+        &mut self,
+        layout: Layout,
+        events: &Events,
+    ) -> Result<(), Setback<E>> {
         let mut missing = Vec::new();
         // A release that can't start records none of its events, because older instances would wait at them.
         for (event, is_confirmed) in events.applied() {
@@ -91,22 +90,34 @@ impl<E> Session<E> {
                 stored => stored?,
             }
         }
-        self.release().await;
         Ok(())
     }
 
-    /// Records that the batch passes the events at `offsets`. Returns the first offset that it must not pass, and why.
-    pub(super) async fn pass_events(
+    /// Whether a restore, or a release that has retired an event, has undone [`Self::register_events`].
+    pub(super) async fn has_lost_events(&mut self, layout: Layout) -> Result<bool, Setback<E>> {
+        let events = self.instance.events.clone();
+        for (event, _) in events.iter().flat_map(Events::applied) {
+            if self.find_event(layout, EventHash::of(event)).await?.state != Some(State::Applied) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads the rows of the events that a batch would pass at `offsets`. Breaks with the first offset that it must not
+    /// pass, and why.
+    pub(super) async fn find_passed_events(
         &mut self,
         layout: Layout,
         selection: &Selection,
         offsets: Range<usize>,
-    ) -> Result<Option<(usize, Error<E>)>, Setback<E>> {
-        let Some(events) = self.instance.events.clone() else { return Ok(None) };
+    ) -> Result<ControlFlow<(usize, Error<E>), Unrecorded>, Setback<E>> {
+        let mut unrecorded = Unrecorded::default();
+        let Some(events) = self.instance.events.clone() else { return Ok(Continue(unrecorded)) };
         let mut checked = BTreeSet::new();
         for (offset, event) in selection.passed_in(offsets) {
             let Some(event) = event else {
-                return Ok(Some((offset, DeclarationError::NoEvent.into())));
+                return Ok(Break((offset, DeclarationError::NoEvent.into())));
             };
             for item in events.items_of(event) {
                 if !checked.insert(item) {
@@ -119,13 +130,26 @@ impl<E> Session<E> {
                         if self.options().planted.has(MarksBug::PassNewerEvent) => {}
                     Some(State::Applied) if !events.is_retired(item) => {
                         let newer = DeclarationError::NewerEvent(item.to_owned());
-                        return Ok(Some((offset, newer.into())));
+                        return Ok(Break((offset, newer.into())));
                     }
-                    _ => self.store_event(layout, row, State::Passed).await?,
+                    _ => unrecorded.0.push((offset, row)),
                 }
             }
         }
-        Ok(None)
+        Ok(Continue(unrecorded))
+    }
+
+    /// Records the events as passed that precede the offset `end`, at which the batch has stopped.
+    pub(super) async fn record_passed_events(
+        &mut self,
+        layout: Layout,
+        Unrecorded(rows): Unrecorded,
+        end: usize,
+    ) -> Result<(), Setback<E>> {
+        for (_, row) in rows.into_iter().filter(|(offset, _)| *offset < end) {
+            self.store_event(layout, row, State::Passed).await?;
+        }
+        Ok(())
     }
 
     /// Whether the database has recorded as passed all events that the trial has passed since the last call. A trial

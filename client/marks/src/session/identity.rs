@@ -8,7 +8,6 @@ use std::path::Path;
 use waltz_protocol::codec::hash::stable_hash;
 
 use super::{Session, Setback, retry};
-use crate::backend::server_expression;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::operation::Rows;
@@ -21,18 +20,17 @@ const IDENTIFY: &str = "identify the database";
 /// A consumer's name has up to 64 bytes.
 const LONGEST_NAME: usize = 32;
 
-/// The query for the database's name, its location, and the [server](server_expression).
+/// The query for the database's name and location.
 fn location_query(Options { dialect, table, .. }: &Options) -> Option<String> {
-    let server = server_expression(*dialect);
     match dialect {
         Dialect::Postgres => Some(format!(
             "SELECT current_database()::text AS database_name, concat_ws(' ', '{table}'::regclass::oid, \
-             inet_server_addr(), current_setting('port')) AS location, {server}::text AS server"
+             inet_server_addr(), current_setting('port')) AS location"
         )),
-        Dialect::MySql => Some(format!(
-            "SELECT DATABASE() AS database_name, CONCAT_WS(' ', @@hostname, @@port) AS location, \
-             CONCAT('', {server}) AS server"
-        )),
+        Dialect::MySql => Some(
+            "SELECT DATABASE() AS database_name, CONCAT_WS(' ', @@hostname, @@port) AS location"
+                .to_owned(),
+        ),
         Dialect::Sqlite => Some(
             "SELECT file AS database_name FROM pragma_database_list WHERE name = 'main'".to_owned(),
         ),
@@ -55,12 +53,16 @@ impl<E> Session<E> {
             Some(sql) => self.query(IDENTIFY, sql).await?,
             None => Rows::default(),
         };
-        if let Some(server) = rows.number(2) {
-            self.instance.known().hooks.note_server_of_all(server);
-        }
         let is_in_memory = self.options().dialect == Dialect::Sqlite && rows.text(0).is_none();
         let id = if is_in_memory { None } else { Some(self.database_id(layout).await?) };
+        // The first call follows the start of a feed, which has checked both.
+        if self.instance.known().is_identified {
+            let server = self.server().await?;
+            let has_lost_events = self.has_lost_events(layout).await?;
+            self.instance.known().feeds.restart_outdated(server, has_lost_events);
+        }
         self.release().await;
+        self.instance.known().is_identified = true;
         let database = rows.text(0).unwrap_or("sql");
         let place = match self.options().planted.has(MarksBug::CloneSharesConsumer) {
             true => (String::new(), "sql"),

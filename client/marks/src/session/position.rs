@@ -19,7 +19,7 @@ pub struct Position {
 impl<E> Session<E> {
     pub(crate) async fn position(&mut self, partition: PartitionId) -> Result<Position, Error<E>> {
         let position = self.stored(partition).await?;
-        self.register_events(partition).await?;
+        self.start_feed(partition).await?;
         self.remember(partition, position.log);
         if let Some(log) = position.log {
             self.note_followed_log(partition, log);
@@ -104,6 +104,7 @@ impl<E> Session<E> {
         Position { mark, log: stored }: Position,
         applied: Mark,
     ) -> Result<(), Error<E>> {
+        self.check_feed(partition)?;
         match (self.followed(partition), stored) {
             (Some(log), Some(stored)) if log != stored => {
                 Err(Error::OtherLog { partition, stored, log, has_changed: true })

@@ -3,7 +3,7 @@
 use std::any::TypeId;
 use std::pin::Pin;
 
-use waltz_core_client::{Backlog, DatabaseFact, Events, FeedStart, LogFork, StoredFact};
+use waltz_core_client::{DatabaseFact, Events, FeedStart, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::record::Run;
 
@@ -87,7 +87,7 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         Box::pin(async { Ok(None) })
     }
 
-    fn on_backlog(&self, _: PartitionId, _: Backlog) {}
+    fn on_backlog(&self, _: PartitionId, _: Option<Mark>) {}
 
     fn take_skipped_hook_count(&self) -> u64 {
         0
@@ -185,8 +185,8 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         Box::pin(ClientCallbacks::identify_database(self))
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        ClientCallbacks::on_backlog(self, partition, backlog);
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        ClientCallbacks::on_backlog(self, partition, end);
     }
 
     fn take_skipped_hook_count(&self) -> u64 {

@@ -25,7 +25,7 @@ use feed::Feed;
 use followed::Followed;
 use mount::Mount;
 use origin::Origin;
-pub use progress::{Backlog, Obstacle, PartitionProgress};
+pub use progress::{Obstacle, PartitionProgress};
 use waltz_protocol::id::{Mark, MountId, PartitionId, SessionId, TransactionId};
 use waltz_protocol::limits::Limits;
 use waltz_protocol::net::ConnectionId;

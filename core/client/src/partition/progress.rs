@@ -14,17 +14,8 @@ pub struct PartitionProgress {
     pub received: Option<Mark>,
     /// `None` while the partition is mounted and the application applies its transactions.
     pub obstacle: Option<Obstacle>,
-    /// See [`Backlog::end`].
-    pub backlog_end: Option<Mark>,
-}
-
-/// The transactions of a partition that a database may have applied before, and then lost.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Backlog {
     /// Where the log ended when the feed started. `None` while the feed has not reached that mark.
-    pub end: Option<Mark>,
-    /// The newest transaction that the feed has delivered.
-    pub received: Mark,
+    pub backlog_end: Option<Mark>,
 }
 
 /// Why a partition's transactions are not being applied as they are committed.

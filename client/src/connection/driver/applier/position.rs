@@ -1,6 +1,6 @@
 //! Reads the database's mark: when a feed starts, and later to notice a database that went back.
 
-use waltz_core_client::{Attachment, Backlog, FeedStart, NotApplied, Start};
+use waltz_core_client::{Attachment, FeedStart, NotApplied, Start};
 use waltz_protocol::id::Mark;
 use waltz_runtime::Timer;
 
@@ -25,7 +25,7 @@ impl<T: Timer> Applier<T> {
             if let (Some(_), Start::After(mark)) = (self.shared.events.get(), start.start) {
                 let hold = &self.shared.database_hold;
                 hold.on_feed_start(&*self.callbacks, self.partition, (mark, start.log)).await?;
-                self.callbacks.on_backlog(self.partition, Backlog { end: None, received: mark });
+                self.callbacks.on_backlog(self.partition, None);
             }
             Ok::<_, CallbackError>(start)
         };

@@ -1,0 +1,85 @@
+//! What holds for a partition since its feed has started, and decides which after-commit hooks may run.
+//!
+//! A database can't show whether it has lost a transaction whose hooks have run. So hooks run only for a transaction that
+//! was committed after the feed had started, and only on the server that the database had then.
+//!
+//! A restore or a failover need not set this instance's marks back, because it may lag or the log may be quiet. So the
+//! feed also restarts if the server has changed, or if the database no longer records the declared events.
+
+use waltz_protocol::id::{PartitionId, TransactionId};
+
+use super::{Session, Setback, retry};
+use crate::error::Error;
+use crate::feeds::Started;
+use crate::planted::MarksBug;
+use crate::statement::Mode;
+
+impl<E> Session<E> {
+    /// The feeds of an instance share the recording of its events. A feed that restarts repeats it, because the database
+    /// may have been restored.
+    pub(super) async fn start_feed(&mut self, partition: PartitionId) -> Result<(), Error<E>> {
+        let Some(events) = self.instance.events.clone() else { return Ok(()) };
+        let registers = {
+            let started = &self.instance.known().feeds.started;
+            started.is_empty() || started.contains_key(&partition)
+        };
+        let server = retry!(self, async {
+            let layout = self.layout().await?;
+            self.begin(Mode::Autocommit).await?;
+            let server = self.server().await?;
+            if registers {
+                self.register_events(layout, &events).await?;
+            }
+            self.release().await;
+            Ok::<_, Setback<E>>(server)
+        })?;
+        self.instance
+            .known()
+            .feeds
+            .started
+            .insert(partition, Started { server, must_restart: false });
+        Ok(())
+    }
+
+    /// Asks which server the connection leads to. SQLite has none.
+    pub(super) async fn server(&mut self) -> Result<Option<u64>, Setback<E>> {
+        self.identify(None).await?;
+        Ok(self.backend.lock().identity.map(|identity| identity.server))
+    }
+
+    /// Fails with an error that has the client restart the feed, if that is due.
+    pub(super) fn check_feed(&self, partition: PartitionId) -> Result<(), Error<E>> {
+        match self.instance.known().feeds.started.get(&partition) {
+            Some(Started { must_restart: true, .. }) => Err(Error::Replaced { partition }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the hooks of a transaction may have run already. The session must have claimed the partition's mark.
+    pub(super) fn are_hooks_in_doubt(&self, partition: PartitionId, id: TransactionId) -> bool {
+        let planted = self.options().planted;
+        let end = self.instance.known().feeds.backlog_ends.get(&partition).copied();
+        let is_backlog = end.is_some_and(|end| end.is_none_or(|end| end.includes(id)));
+        is_backlog && !planted.has(MarksBug::RunHooksOfBacklog)
+            || self.has_other_server(partition) && !planted.has(MarksBug::RunHooksAfterServerChange)
+    }
+
+    fn has_other_server(&self, partition: PartitionId) -> bool {
+        let server = self.backend.lock().identity.map(|identity| identity.server);
+        self.instance
+            .known()
+            .feeds
+            .started
+            .get(&partition)
+            .is_some_and(|feed| feed.server != server)
+    }
+
+    /// Counts the hooks that a committed batch has skipped. On another server, only a restart lets later hooks run.
+    pub(super) fn count_skipped_hooks(&self, partition: PartitionId) {
+        let skipped = self.guard.take_skipped_hooks();
+        let must_restart = skipped > 0 && self.has_other_server(partition);
+        let feeds = &mut self.instance.known().feeds;
+        feeds.skipped_hooks += skipped;
+        feeds.started.entry(partition).and_modify(|feed| feed.must_restart |= must_restart);
+    }
+}
