@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{AssertSqlSafe, Sqlite};
-use tokio::time::{pause, resume, sleep};
+use tokio::time::{pause, resume, sleep, timeout};
 use waltz_client::errors::FeedError;
 use waltz_client::operator::{LogChange, LogSettings, OperatorRequest};
 use waltz_client::{FeedOptions, Mark, RebuildOptions};
 use waltz_sql::SqlCallbacks;
 
-use super::{ACCOUNTS, Database, Log, Names, P, Statements, book};
+use super::{ACCOUNTS, Database, Log, Names, P, Statements, TIMEOUT, book};
 use crate::support::TestDatabase;
 
 crate::on_every_database!(instances_share_a_consumer_and_another_database_has_its_own);
@@ -73,12 +73,16 @@ impl Log {
 async fn instances_share_a_consumer_and_another_database_has_its_own<DB: TestDatabase>() {
     let log = Log::new().await;
     let databases = [Database::<DB>::new().await, Database::new().await];
-    let _instances =
-        tokio::join!(log.serve(&databases[0], EVENTS), log.serve(&databases[0], EVENTS));
-    assert_eq!(log.consumers().await.len(), 1);
-    log.serve(&databases[0], &["sale", "refund"]).await.close().await;
-    assert_eq!(log.consumers().await.len(), 1);
-    log.serve(&databases[1], EVENTS).await.close().await;
+    let serving = &databases[0];
+    let _instances = tokio::join!(log.serve(serving, EVENTS), log.serve(serving, EVENTS));
+    let _newer = log.serve(serving, &["sale", "refund"]).await;
+    let _other = log.serve(&databases[1], EVENTS).await;
+    let registering = async {
+        while log.consumers().await.len() < 2 {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(TIMEOUT, registering).await.expect("each database has a consumer");
     assert_eq!(log.consumers().await.len(), 2);
 }
 
@@ -115,16 +119,17 @@ async fn retention_waits_for_a_service_that_has_paused() {
 async fn a_clone_does_not_advance_the_consumer_of_its_original() {
     let log = Log::new().await;
     let original = Database::<Sqlite>::new().await;
-    log.serve(&original, EVENTS).await.close().await;
+    let production = log.serve(&original, EVENTS).await;
     log.until_consumers_at(&[0]).await;
+    production.close().await;
     let before = log.consumers().await;
 
     let place = Sqlite::place().await;
     let clone = Database::<Sqlite> { pool: Sqlite::connect(&place).await, place };
     let copy = format!("VACUUM INTO '{}'", clone.pool.connect_options().get_filename().display());
     sqlx::query(AssertSqlSafe(copy)).execute(&original.pool).await.unwrap();
-    log.serve(&clone, EVENTS).await.submit("sale", book(1)).await.unwrap();
-    let _staging = log.serve(&clone, EVENTS).await;
+    let staging = log.serve(&clone, EVENTS).await;
+    staging.submit("sale", book(1)).await.unwrap();
     log.until_consumers_at(&[0, 1]).await;
     let after = log.consumers().await;
     assert!(before.iter().all(|(name, position)| after[name] == *position), "{after:?}");

@@ -152,7 +152,7 @@ async fn a_transaction_without_an_event_stalls_until_it_is_declared() {
 }
 
 #[tokio::test]
-async fn decrypting_needs_a_declaration_of_erasures_which_arrive_in_any_case() {
+async fn decrypting_needs_a_declaration_of_erasures_which_arrive_unless_they_are_ignored() {
     let declarations: [(Names, bool); 4] = [
         (OLD, false),
         (&["*"], false),
@@ -169,12 +169,10 @@ async fn decrypting_needs_a_declaration_of_erasures_which_arrive_in_any_case() {
             true => assert_eq!(vault.decrypt(&secret).await.unwrap().unwrap(), b"1 Main Street"),
             false => assert_fails(vault.decrypt(&secret).await, &["waltz-erased"]),
         }
-        if events.contains(&"waltz-erased:ignored") {
-            continue;
-        }
         shop.submit("sale", book(100)).await.unwrap();
         vault.erase("ada").await.unwrap();
         shop.client.flush().await.unwrap();
-        assert_eq!(database.balance().await, 0, "{events:?}");
+        let balance = if events.contains(&"waltz-erased:ignored") { 100 } else { 0 };
+        assert_eq!(database.balance().await, balance, "{events:?}");
     }
 }

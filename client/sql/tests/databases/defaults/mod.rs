@@ -72,7 +72,9 @@ struct Log {
 impl Log {
     async fn new() -> Self {
         let cluster = TestCluster::start();
-        Self { writer: cluster.client(NoDatabase::newest()).await, cluster }
+        let writer = cluster.client(NoDatabase::newest()).await;
+        writer.flush().await.expect("the log is created");
+        Self { writer, cluster }
     }
 
     async fn append(&self, event: &str, statement: impl Into<String>) {

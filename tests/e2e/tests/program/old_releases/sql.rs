@@ -58,9 +58,11 @@ fn a_service_applies_each_order_once_and_goes_on_skipping_its_import() {
             last.iter().all(|order| rows.iter().any(|row| row == order))
         })
         .await;
-        let consumers = service.consumers(None).await.unwrap();
-        let holds = consumers.iter().filter(|one| one.name.starts_with("database."));
-        assert_eq!(holds.count(), 2, "each partition has one among {consumers:?}");
+        until(async || {
+            let consumers = service.consumers(None).await.unwrap();
+            consumers.iter().filter(|one| one.name.starts_with("database.")).count() == last.len()
+        })
+        .await;
         service.close().await;
 
         let mut rows = applied(&pool).await;
