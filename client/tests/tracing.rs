@@ -12,7 +12,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use waltz_client::errors::AppendError;
 use waltz_client::testing::TestCluster;
-use waltz_client::workers::WorkerOptions;
+use waltz_client::workers::{WorkerOptions, WorkerStart};
 use waltz_client::{
     AppendRequest, CallbackError, ClientCallbacks, Mark, Outcome, PartitionId, PartitionLocalLock,
     Transaction, TransactionBuilder, TransactionContext, TransactionId,
@@ -175,18 +175,17 @@ async fn an_append_has_a_span_until_it_is_applied() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_worker_logs_its_past_events_and_each_attempt_has_a_span() {
+async fn each_attempt_at_a_job_has_a_span() {
     let lines = Lines::default();
-    let subscriber =
-        tracing_subscriber::registry().with(lines.clone()).with(Warnings(lines.clone()));
+    let subscriber = tracing_subscriber::registry().with(lines.clone());
     let _subscribed = tracing::subscriber::set_default(subscriber);
     let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(Database(lines.clone())).await;
-    for event in ["daily", "other", "daily"] {
-        client.append(P, AppendRequest::new("").event(event)).await.unwrap();
-    }
-    cluster.advance_clock(Duration::from_secs(3600)).await;
-    let worker = client.worker(WorkerOptions::new("fee").event("daily")).await.unwrap();
+    client.append(P, AppendRequest::new("").event("daily")).await.unwrap();
+    let worker = client
+        .worker(WorkerOptions::new("fee").event("daily").start(WorkerStart::Beginning))
+        .await
+        .unwrap();
     let run = worker.run(1, async |_| {
         tracing::info!("charging");
         worker.stop();
@@ -195,10 +194,7 @@ async fn a_new_worker_logs_its_past_events_and_each_attempt_has_a_span() {
     run.await;
     let text = lines.taken().join("\n");
     let span = "waltz.job worker=\"fee\" partition=p2 transaction=0 attempt=1\nwaltz.job: charging";
-    assert!(
-        text.contains("will run 2 past events of partition 2;") && text.contains(span),
-        "{text}"
-    );
+    assert!(text.contains(span), "{text}");
 }
 
 /// Writes down all warnings.

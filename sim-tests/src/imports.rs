@@ -16,7 +16,7 @@ use futures_util::future::{join3, select};
 use madsim::time::{sleep, timeout};
 use waltz_client::import::{ImportError, ImportOptions, ImportProgress, ImportRow};
 use waltz_client::operator::OperatorRequest;
-use waltz_client::workers::WorkerOptions;
+use waltz_client::workers::{WorkerOptions, WorkerStart};
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, Mark, NoDatabase,
     PartitionId, Query, Transaction, partition_of,
@@ -304,7 +304,11 @@ async fn append_orders(client: &Client, mut random: Random) {
 }
 
 async fn work(client: &Client) {
-    let options = WorkerOptions::new(WORKER).event(EVENT).tiny().lease(2 * PAUSE);
+    let options = WorkerOptions::new(WORKER)
+        .event(EVENT)
+        .start(WorkerStart::Beginning)
+        .tiny()
+        .lease(2 * PAUSE);
     let options = options.attempts(u32::MAX).backoff(PAUSE).max_backoff(PAUSE);
     let worker = loop {
         match client.worker(options.clone()).await {

@@ -33,11 +33,12 @@ const RULES: [(Rule, &str); 6] = [
     (
         Rule::InLog(Role::Reader),
         "Describe Mount IsConnected Credit Unmount Fetch Current Search Status Consumers Logs HotLocks \
-         Terms Recollect Standing Trend Lineages SearchArchive Skip Kafka ReportUnreachable ReportStalls",
+         Terms Recollect Standing Trend Lineages SearchArchive Skip Kafka ReportUnreachable ReportStalls \
+         JobError",
     ),
     (
         Rule::InLog(Role::Writer),
-        "Append AdvanceConsumer SetConsumer RemoveConsumer ChangeTerms.Archive",
+        "Append ReportJobError AdvanceConsumer SetConsumer RemoveConsumer ChangeTerms.Archive",
     ),
     // `ChangeGroup` needs the role in the topic that it names, which is neither log here.
     (Rule::InCluster(Role::Reader), "Inspect ChangeGroup"),

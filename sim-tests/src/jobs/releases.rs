@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use madsim::time::sleep;
-use waltz_client::workers::{Job, Worker, WorkerOptions};
+use waltz_client::workers::{Job, Worker, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, Client, ClientConfig, LockId};
 use waltz_core::time::Random;
 use waltz_runtime_sim::SimWorld;
@@ -64,7 +64,8 @@ impl State {
 }
 
 fn options(release: usize) -> WorkerOptions {
-    let first = WorkerOptions::new(WORKER).event("order").key("key").tiny();
+    let first =
+        WorkerOptions::new(WORKER).event("order").start(WorkerStart::Beginning).key("key").tiny();
     let first = first.attempts(ATTEMPTS).backoff(PAUSE / 4).timeout(5 * PAUSE).lease(2 * PAUSE);
     match release {
         0 => first,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use madsim::time::{sleep, timeout};
-use waltz_client::workers::{Timer, Unpark, Worker, WorkerOptions, message};
+use waltz_client::workers::{Timer, Unpark, Worker, WorkerOptions, WorkerStart, message};
 use waltz_client::{
     AppendRequest, Client, ClientConfig, FeedMode, LockId, NoDatabase, PartitionId,
 };
@@ -106,7 +106,11 @@ impl Service {
 
     /// Works for a random time, and then closes the worker.
     pub(crate) async fn serve(&self, client: &Client, appends: bool, random: &mut Random) {
-        let options = WorkerOptions::new(WORKER).event("order").key("key").tiny();
+        let options = WorkerOptions::new(WORKER)
+            .event("order")
+            .start(WorkerStart::Beginning)
+            .key("key")
+            .tiny();
         let options = options.attempts(3).backoff(PAUSE / 4).timeout(10 * PAUSE).lease(2 * PAUSE);
         let Ok(worker) = client.worker(options).await else { return };
         let handlers =

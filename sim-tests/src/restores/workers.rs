@@ -9,7 +9,7 @@ use madsim::time::{sleep, timeout};
 use tokio::sync::oneshot;
 use waltz_admin::operate::logs::NewLog;
 use waltz_client::operator::LogSettings;
-use waltz_client::workers::{Job, Worker, WorkerOptions};
+use waltz_client::workers::{Job, Worker, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Partitions, Query};
 use waltz_core::cluster::DEFAULT_LOG;
 use waltz_core::io::Address;
@@ -21,7 +21,7 @@ const PARTITION: PartitionId = PartitionId(0);
 const LEASE: Duration = Duration::from_millis(400);
 
 fn options() -> WorkerOptions {
-    WorkerOptions::new("work").event("order").lease(LEASE)
+    WorkerOptions::new("work").event("order").start(WorkerStart::Beginning).lease(LEASE)
 }
 
 fn event(name: &str) -> AppendRequest {

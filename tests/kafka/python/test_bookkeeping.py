@@ -54,13 +54,14 @@ def test_other_clients_read_past_the_gaps(node: Node, client: str) -> None:
 @pytest.mark.parametrize("isolation", ["read_committed", "read_uncommitted"])
 def test_a_json_consumer_keeps_up_with_a_log_that_has_a_worker(site: Site, isolation: str) -> None:
     [node] = cluster(site, 1, 1)
+    take = f"{node.http}/v1/workers/w/take?event=ordered&start=beginning"
     settings = {"enable.auto.commit": True, "auto.commit.interval.ms": 100, "isolation.level": isolation}
     with consumer(node.kafka, "reports", settings) as reader:
         reader.subscribe(["default"])
         for order in range(3):
             node.post([{"partition": 0, "event": "ordered", "data": json.dumps({"order": order})}])
             assert json.loads(poll(reader).value()) == {"order": order}
-            taken = until(lambda: json.loads(request(f"{node.http}/v1/workers/w/take?event=ordered", b""))["jobs"])
+            taken = until(lambda: json.loads(request(take, b""))["jobs"])
             request(f"{node.http}/v1/jobs/complete?receipt={taken[0]['receipt']}", b"")
 
         def has_no_lag() -> bool:

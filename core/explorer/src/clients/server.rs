@@ -148,6 +148,8 @@ impl Server {
             | ClientRequest::IsConnected { .. }
             | ClientRequest::ReportUnreachable(_)
             | ClientRequest::ReportStalls(_)
+            | ClientRequest::ReportJobError(_)
+            | ClientRequest::JobError { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Operate { .. } => {}
         }

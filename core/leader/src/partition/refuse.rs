@@ -55,6 +55,8 @@ pub fn refuse(
         | ClientRequest::IsConnected { .. }
         | ClientRequest::ReportUnreachable(_)
         | ClientRequest::ReportStalls(_)
+        | ClientRequest::ReportJobError(_)
+        | ClientRequest::JobError { .. }
         | ClientRequest::Recollect { .. }
         | ClientRequest::Authenticate { .. } => {}
     }

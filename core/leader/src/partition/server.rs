@@ -313,6 +313,8 @@ impl PartitionServer {
             | ClientRequest::IsConnected { .. }
             | ClientRequest::ReportUnreachable(_)
             | ClientRequest::ReportStalls(_)
+            | ClientRequest::ReportJobError(_)
+            | ClientRequest::JobError { .. }
             | ClientRequest::Recollect { .. }
             | ClientRequest::Authenticate { .. } => {}
         }

@@ -75,6 +75,14 @@ impl Body {
             ClientRequest::ReportStalls(report) => {
                 return self.on_stall_report(cx.now, conn, report.clone());
             }
+            ClientRequest::ReportJobError(report) => {
+                return self.on_job_error(cx.now, conn, report.clone());
+            }
+            &ClientRequest::JobError { call, id } => {
+                let reply = ServerReply::JobError { call, text: self.job_error(cx.now, conn, id) };
+                self.links.send(cx, conn, &Message::Server(reply));
+                return;
+            }
             &ClientRequest::ReportUnreachable(node) => {
                 if self.agent.directory().is_up(node) {
                     self.client_reports.record(cx.now, client, node);

@@ -24,6 +24,7 @@ mod duplicate_id;
 mod health;
 mod holds;
 mod inspecting;
+mod job_errors;
 mod kafka;
 mod links;
 mod log_names;
@@ -50,6 +51,7 @@ use std::sync::Arc;
 use client_reports::ClientReports;
 pub use config::{CoordinatorAt, NodeConfig, Roles};
 use health::HealthSensors;
+use job_errors::JobErrors;
 pub use links::LinkConfig;
 use links::{Links, Peer, Shown};
 pub use log_rates::LogRate;
@@ -132,6 +134,7 @@ struct Body {
     returned: Returned,
     client_reports: ClientReports,
     stalled_clients: StalledClients,
+    job_errors: JobErrors,
     /// Who asks replicas here while it is not known whether the disk was set back.
     waiting: BTreeMap<(Caller, PartitionId), ReplicaCall>,
     /// The last entry with disk generations, until it is durable.
@@ -223,6 +226,7 @@ impl Node {
             returned: Returned::default(),
             client_reports: ClientReports::default(),
             stalled_clients: StalledClients::default(),
+            job_errors: JobErrors::default(),
             waiting: BTreeMap::new(),
             stamped_at: None,
             timers: Timers::default(),

@@ -51,6 +51,7 @@ use crate::id::{
 use crate::locks::{HotLock, LockId};
 use crate::search::Search;
 use crate::text::secret::Secret;
+use crate::wire::job_errors::{JobErrorId, JobErrorReport};
 use crate::wire::stalls::StallReport;
 use crate::wire::{
     AppendRefusal, ClusterView, ConsumerStatus, FetchRefusal, Lineages, MountRefusal, NodeInfo,
@@ -251,6 +252,15 @@ pub enum ClientRequest {
     ReportUnreachable(NodeId),
     /// Reports the partitions that the client's application does not apply. There is no reply.
     ReportStalls(StallReport),
+    /// Reports the error of a failed job. There is no reply.
+    ReportJobError(JobErrorReport),
+    /// Requests the text of a reported error. Answered by `JobError`.
+    JobError {
+        /// Numbers the call.
+        call: u64,
+        /// The error.
+        id: JobErrorId,
+    },
 }
 
 /// For how long a node requires a client's log to have the name that the client gave.
@@ -519,5 +529,12 @@ pub enum ServerReply {
         upto: Mark,
         /// All records of this mount among them, ascending.
         own: Vec<Receipt>,
+    },
+    /// The text of a job's error.
+    JobError {
+        /// The call.
+        call: u64,
+        /// `None` if the node does not have it, or the client is no admin.
+        text: Option<String>,
     },
 }

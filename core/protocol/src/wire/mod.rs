@@ -21,6 +21,7 @@ mod frame;
 mod health;
 mod hello;
 mod inspection;
+pub mod job_errors;
 mod preface;
 mod previous;
 mod refusals;

@@ -9,7 +9,7 @@ impl Role {
     pub fn needed_for(request: &ClientRequest) -> Option<Self> {
         Some(match request {
             ClientRequest::Authenticate { .. } => return None,
-            ClientRequest::Append { .. } => Self::Writer,
+            ClientRequest::Append { .. } | ClientRequest::ReportJobError(_) => Self::Writer,
             ClientRequest::Operate { request, .. } => match request {
                 _ if request.registers_entity_hold() => Self::Writer,
                 _ if request.consumer().is_some_and(is_system_consumer) => Self::Admin,
@@ -28,6 +28,7 @@ impl Role {
             | ClientRequest::IsConnected { .. }
             | ClientRequest::ReportUnreachable(_)
             | ClientRequest::ReportStalls(_)
+            | ClientRequest::JobError { .. }
             | ClientRequest::Credit { .. }
             | ClientRequest::Skip { .. }
             | ClientRequest::Unmount { .. }

@@ -1,5 +1,6 @@
 //! Translates partitions in client messages between numbers within the client's log and cluster-wide partition ids.
 
+use super::job_errors::JobErrorReport;
 use super::{ClientRequest, ServerReply};
 use crate::cluster::Scope;
 
@@ -25,6 +26,9 @@ impl ClientRequest {
             | Self::Current { partition, .. } => *partition = scope.id(*partition),
             Self::Lineages { partition, .. } | Self::Consumers { confirm: partition, .. } => {
                 *partition = partition.map(|one| scope.id(one));
+            }
+            Self::ReportJobError(JobErrorReport { id, .. }) | Self::JobError { id, .. } => {
+                id.partition = scope.id(id.partition);
             }
             Self::ReportStalls(report) => {
                 report.stalls.iter_mut().for_each(|one| one.partition = scope.id(one.partition));
@@ -86,6 +90,7 @@ impl ServerReply {
                 partitions.for_each(|(partition, _)| *partition = scope.name(*partition));
             }
             Self::Fetched { .. }
+            | Self::JobError { .. }
             | Self::IsConnected { .. }
             | Self::Found { .. }
             | Self::FetchRefused { .. }

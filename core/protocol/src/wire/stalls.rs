@@ -9,7 +9,7 @@ use crate::id::{PartitionId, TransactionId};
 
 const MAX_PARTITIONS: usize = 8;
 const MAX_NAME_BYTES: usize = 80;
-const MAX_ERROR_BYTES: usize = 500;
+pub(super) const MAX_ERROR_BYTES: usize = 500;
 
 /// The stalls of one client. It replaces that client's earlier report.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +84,7 @@ impl StallCause {
     }
 }
 
-fn shorten(text: &mut String, max_bytes: usize) {
+pub(super) fn shorten(text: &mut String, max_bytes: usize) {
     if text.len() > max_bytes {
         *text = format!("{}…", &text[..text.floor_char_boundary(max_bytes - '…'.len_utf8())]);
     }

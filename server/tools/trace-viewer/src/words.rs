@@ -179,6 +179,8 @@ fn request_of_client(request: &ClientRequest) -> String {
         ClientRequest::IsConnected { client, .. } => format!("is client {client} connected?"),
         ClientRequest::ReportUnreachable(node) => format!("{node} is unreachable"),
         ClientRequest::ReportStalls(report) => format!("{} partitions stall", report.stalls.len()),
+        ClientRequest::ReportJobError(_) => "a job has failed".to_owned(),
+        ClientRequest::JobError { .. } => "why has this job failed?".to_owned(),
         ClientRequest::Logs { .. } => "which logs are there?".to_owned(),
     }
 }
@@ -234,6 +236,7 @@ fn reply_text(reply: &ServerReply) -> String {
         ServerReply::Log { result: Ok(log) } => format!("your log is number {}", log.0),
         ServerReply::Log { result: Err(refusal) } => refusal.to_string(),
         ServerReply::IsConnected { is_connected, .. } => format!("connected: {is_connected}"),
+        ServerReply::JobError { .. } => "the error of a job".to_owned(),
         ServerReply::Logs { logs, .. } => format!("{} named logs", logs.len()),
     }
 }

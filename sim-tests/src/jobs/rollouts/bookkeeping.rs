@@ -17,13 +17,13 @@ fn options() -> WorkerOptions {
     WorkerOptions::new(WORKER).event("task").attempts(1).lease(LEASE)
 }
 
-/// Starts a member that fails every job with a long error.
+/// Starts a member that fails every job.
 async fn start(client: &Client, options: WorkerOptions) -> anyhow::Result<Worker> {
     let worker = client.worker(options).await?;
     let taker = worker.clone();
     madsim::task::spawn(async move {
         while let Some(job) = taker.next().await {
-            drop(job.fail("x".repeat(500)));
+            drop(job.fail("declined"));
         }
     });
     Ok(worker)
@@ -75,13 +75,13 @@ pub(super) async fn check_rollback(client: &Client) -> anyhow::Result<()> {
 
 /// The checkpoints of a worker with parked jobs are smaller than the rest of the log.
 pub(super) async fn check_checkpoints(client: &Client) -> anyhow::Result<()> {
-    const PARKED: usize = 24;
+    const PARKED: usize = 48;
     start(client, options().tiny()).await?;
     append_all(client, (0..PARKED).map(|_| AppendRequest::new("").event("task"))).await?;
     wait_for_status(client, WORKER, |it| it.parked == PARKED).await?;
     let later = HistoryOptions::new().after(client.end_of(PartitionId(0)).await?);
     for _ in 0..4 {
-        append_all(client, (0..30).map(|_| AppendRequest::new(vec![0; 100]))).await?;
+        append_all(client, (0..30).map(|_| AppendRequest::new(vec![0; 10]))).await?;
         sleep(PAUSE).await;
     }
     let mut checkpoints = 0;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::{join, select};
 use madsim::time::sleep;
 use tokio::sync::{Semaphore, oneshot};
-use waltz_client::workers::{FinalFailure, Job, Worker, WorkerError, WorkerOptions};
+use waltz_client::workers::{FinalFailure, Job, Worker, WorkerError, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, CallbackError, Client, ClientConfig, NoDatabase};
 use waltz_runtime_sim::{Crash, SimWorld};
 
@@ -97,9 +97,16 @@ impl Fleet {
     }
 
     async fn serve(&self, client: &Client, process: usize, release: usize, signal: &Semaphore) {
-        let orders = WorkerOptions::new(ORDERS).event("order").key("key").version(release as u32);
+        let orders = WorkerOptions::new(ORDERS)
+            .event("order")
+            .start(WorkerStart::Beginning)
+            .key("key")
+            .version(release as u32);
         let orders = orders.attempts(self.attempts).backoff(PAUSE / 8);
-        let reports = WorkerOptions::new("reports").event("report").timeout(3600 * LEASE);
+        let reports = WorkerOptions::new("reports")
+            .event("report")
+            .start(WorkerStart::Beginning)
+            .timeout(3600 * LEASE);
         let open = async |options: WorkerOptions| {
             client.worker(options.lease(LEASE)).await.expect("the worker waits for the cluster")
         };

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
-use waltz_client::workers::{Timer, WorkerOptions, message};
+use waltz_client::workers::{Timer, WorkerOptions, WorkerStart, message};
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, ClientConfig, Mark, NoDatabase,
     PartitionId, PartitionLocalLock, Transaction,
@@ -56,6 +56,7 @@ fn charge_options() -> WorkerOptions {
     let backoff = Duration::from_millis(1);
     WorkerOptions::new("charge")
         .event("ordered")
+        .start(WorkerStart::Beginning)
         .key("order")
         .attempts(2)
         .backoff(backoff)

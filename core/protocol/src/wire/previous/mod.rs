@@ -6,6 +6,7 @@
 //! | current | in protocol 14 |
 //! |---|---|
 //! | `IsConnected`, `ReportUnreachable` and `ReportStalls` | a `Standing` request with an [attachment] |
+//! | `ReportJobError` and `JobError` | a plain `Standing` request, because such a node keeps no errors |
 //! | the reply `IsConnected`, and the health in `Standing` | attachments of a `Standing` reply |
 //! | `confirm` in `Consumers`, and `are_names_at_risk` in `Lineages` | an attachment |
 //! | `ToReplicaWithGoal` | `ToReplica` with an attachment |
@@ -79,6 +80,10 @@ fn encode_request(request: &ClientRequest) -> Option<Frame> {
         ClientRequest::ReportStalls(report) => {
             frame(STANDING_REQUEST, &STALLS_CALL, attachment::encode(report))
         }
+        ClientRequest::ReportJobError(_) => {
+            frame(STANDING_REQUEST, &UNREACHABLE_CALL, Bytes::new())
+        }
+        ClientRequest::JobError { call, .. } => frame(STANDING_REQUEST, call, Bytes::new()),
         ClientRequest::Consumers { call, confirm } => {
             let confirm = confirm.as_ref().map(attachment::encode);
             frame(CONSUMERS_REQUEST, call, confirm.unwrap_or_default())

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use waltz_client::workers::{JobState, Timer, WorkerOptions};
+use waltz_client::workers::{JobState, Timer, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId, Query, RequestName};
 
 use crate::application::{LOG, WORKER};
@@ -24,7 +24,8 @@ impl Day {
                 async || Ok(Client::connect(self.site.config(&log), NoDatabase::newest()).await?),
             )
             .await?;
-        let options = WorkerOptions::new("pay").event("placed").attempts(1);
+        let options =
+            WorkerOptions::new("pay").event("placed").start(WorkerStart::Beginning).attempts(1);
         let order = AppendRequest::new("")
             .event("placed")
             .followed_by(Timer::new("pay", "unwanted").after(Duration::from_secs(86_400), ""));
@@ -66,7 +67,11 @@ impl Day {
         let placed = placed.context("the order's job is not listed")?;
         let words = format!("history 0/{} --log={log}", placed.id);
         let history = until(async || self.site.output_of(&words).await).await?;
-        ensure!(history.contains("parked: declined"), "the history lacks the failure:\n{history}");
+        // The nodes have restarted, so they need not have the error's text.
+        ensure!(
+            history.contains("the job was parked: "),
+            "the history lacks the failure:\n{history}"
+        );
         command(&format!("park pay 0/{}", placed.id)).await?;
         let parked = jobs(Some(JobState::Parked)).await?;
         ensure!(parked.iter().map(|job| job.id).eq([placed.id]), "the parked jobs are {parked:?}");

@@ -54,7 +54,7 @@ async fn the_first_page_leads_to_a_stalled_service_and_a_failed_payment() {
     browser.until_shown("3 found");
     assert_absent(&mut browser, "waltz-jobs");
     browser.eval("Object.assign(document.querySelector('select[title]'), { value: 'show' }).dispatchEvent(new Event('input'))");
-    browser.until_shown("job 0 is parked: card declined");
+    browser.until_shown("job 0 is parked: the handler has failed");
     browser.screenshot("bookkeeping");
     browser.assert_untroubled();
 }

@@ -13,7 +13,7 @@ use crate::archive_follow::wait_until;
 use crate::metadata_copy::{run, run_soon, start};
 use crate::support::{Node, json_lines, waltz};
 
-const TAKE: &str = "workers/charge/take?event=placed";
+const TAKE: &str = "workers/charge/take?event=placed&start=beginning";
 const ORDER: &str = r#"{"event": "placed", "data": "order"}"#;
 
 fn place_order(address: &str, partition: u32) {
@@ -55,7 +55,9 @@ fn requests_with_other_starts_and_retry_options_share_one_worker() {
     let address = node.http.as_deref().unwrap();
     (0..200).for_each(|_| place_order(address, 0));
     for number in 1..=6 {
-        take(address, &format!("start=1h&attempts={number}&backoff={number}s&timeout={number}h"));
+        let retries = format!("attempts={number}&backoff={number}s&timeout={number}h");
+        let path = format!("workers/charge/take?event=placed&start=1h&{retries}");
+        job_from(|| send(address, &path, ""));
     }
     assert_eq!(listed(&node)["processes"], 1);
     for invalid in ["attempts=0", "timeout=0s", "timeout=366d", "backoff=366d"] {
@@ -244,7 +246,8 @@ fn receipts_and_healthy_partitions_outlive_an_outage_and_a_fork() {
     let answer = send(address, &format!("{TAKE}&wait=1ms"), "").of_status(200);
     let problems = answer["problems"].as_array().unwrap();
     assert!(problems.iter().map(|problem| &problem["partition"]).eq([1]), "{answer}");
-    let opened = send(address, "workers/audit/take?event=placed&wait=30s", "").of_status(200);
+    let opened = send(address, "workers/audit/take?event=placed&start=beginning&wait=30s", "")
+        .of_status(200);
     assert_eq!(opened["jobs"][0]["transaction"]["partition"], 0, "{opened}");
     assert_eq!(opened["problems"][0]["partition"], 1, "{opened}");
 

@@ -148,3 +148,34 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
     // This token may not list the logs, and is still told that a retry won't help.
     ask(address, "GET /v1/logs/planned/status", &too_early.headers(), b"").of_status(404);
 }
+
+#[test]
+fn only_admins_see_the_error_of_a_job() {
+    let data = tempfile::tempdir().unwrap();
+    let mut tokens = String::new();
+    let [reader, writer, admin] =
+        ["reader", "writer", "admin"].map(|role| Caller::with_token(role, None, &mut tokens));
+    let tokens_file = data.path().join("tokens");
+    std::fs::write(&tokens_file, tokens).unwrap();
+    let flag = format!("--tokens={}", tokens_file.display());
+    let node = Node::start(&data.path().join("node"), &["--http=0", &flag]);
+    let address = node.http.as_deref().unwrap();
+    let write = |path: &str, body: &[u8]| {
+        ask(address, &format!("POST /v1/{path}"), &writer.headers(), body)
+    };
+    write("partitions/0/transactions", br#"{"event": "placed", "data": ""}"#).of_status(201);
+    let taken =
+        write("workers/mail/take?event=placed&start=beginning&wait=30s", b"").of_status(200);
+    let receipt = taken["jobs"][0]["receipt"].as_str().unwrap();
+    let failed = write(&format!("jobs/fail?receipt={receipt}&final=true&error=ada"), b"");
+    assert_eq!(failed.status, 204);
+
+    let error_for = |caller: &Caller| {
+        let jobs = ask(address, "GET /v1/workers/mail/jobs", &caller.headers(), b"").of_status(200);
+        jobs["jobs"][0]["error"].as_str().unwrap().to_owned()
+    };
+    assert_eq!(error_for(&admin), "ada");
+    for error in [&reader, &writer].map(error_for) {
+        assert!(error.starts_with("the handler has failed finally; "), "{error}");
+    }
+}

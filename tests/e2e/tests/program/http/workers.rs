@@ -25,7 +25,9 @@ fn take(address: &str) -> Value {
 
 /// Takes the only job that is ready.
 fn take_with(address: &str, options: &str) -> Value {
-    let path = format!("workers/charge/take?event=placed&key=customer&wait=30s&limit=5&{options}");
+    let path = format!(
+        "workers/charge/take?event=placed&key=customer&start=beginning&wait=30s&limit=5&{options}"
+    );
     let jobs = send(address, &path, "").of_status(200)["jobs"].take();
     assert_eq!(jobs.as_array().unwrap().len(), 1, "{jobs}");
     jobs[0].clone()
@@ -240,7 +242,10 @@ fn the_list_shows_workers_that_never_started_and_jobs_without_the_key() {
     for order in [r#"{"customer": {"id": 7}}"#, "{}", "{}"] {
         post(address, 0, &json!({"event": "placed", "data": order})).of_status(201);
     }
-    let taken = send(address, "workers/charge/take?event=placed&key=customer.id&wait=30s", "");
+    let take = "workers/charge/take?event=placed&key=customer.id&wait=30s";
+    let refusal = send(address, take, "").of_status(400).to_string();
+    assert!(refusal.contains("set `start`"), "{refusal}");
+    let taken = send(address, &format!("{take}&start=beginning"), "");
     let job = taken.of_status(200)["jobs"][0].take();
     assert_eq!(job["key"], "7");
     // Neither the timer nor the message has the label `worker`.
@@ -302,7 +307,7 @@ fn discard_all_takes_more_than_a_thousand_jobs() {
     let appended =
         node.run_with_input(["append", "--partition=0", "--event=placed", "-"], "x\n".repeat(1001));
     assert!(appended.status.success(), "{appended:?}");
-    let take = "workers/charge/take?event=placed&attempts=1&timeout=1ms&limit=100&wait=10ms";
+    let take = "workers/charge/take?event=placed&start=beginning&attempts=1&timeout=1ms&limit=100&wait=10ms";
     let all_are_parked = || {
         send(address, take, "").of_status(200);
         json_lines(&node.run(["worker", "list", "--json"]))[0]["parked"] == 1001

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use waltz_client::schedules::{ScheduleAction, ScheduleOptions};
-use waltz_client::workers::{Timer, Unpark, Worker};
+use waltz_client::workers::{Bookkeeping, Timer, Unpark, Worker, WorkerOptions};
 use waltz_client::{AppendRequest, PartitionId};
 
 use super::application::charge_worker;
-use super::sample::{OLDEST, client_of, data_of, for_each_sample, until};
+use super::sample::{OLDEST, client_of, data_of, finish_upgrade, for_each_sample, until};
 
 /// Completes the next job, and returns its data and its id.
 async fn complete(worker: &Worker) -> (String, String) {
@@ -65,6 +65,37 @@ fn a_worker_runs_each_unfinished_job_once_and_no_finished_one() {
         expected.sort();
         results.sort();
         assert_eq!(results, expected);
+    });
+}
+
+#[test]
+fn a_running_worker_gets_exact_keys_when_the_upgrade_is_finished() {
+    for_each_sample([0, 1, 5], async |sample| {
+        let node = sample.start(&[]);
+        let client = client_of(&node, "jobs").await;
+        let options = WorkerOptions::new("keyed").event("measured").key("k");
+        let worker = client.worker(options).await.unwrap();
+        let next_key = async || {
+            let event = AppendRequest::new(r#"{"k": 7, "x": NaN}"#).event("measured");
+            let id = client.append(PartitionId(0), event).await.unwrap();
+            loop {
+                let job = worker.next().await.unwrap();
+                let key = job.key().filter(|_| job.transaction().id() == id).map(String::from);
+                if let (Ok(()), Some(key)) = (job.complete(None).await, key) {
+                    return key;
+                }
+            }
+        };
+        let newest_format = async || {
+            let records = client.history(PartitionId(0), &Bookkeeping::query("keyed")).await;
+            records.unwrap().transactions.iter().map(|it| it.loaded_bytes().unwrap()[0]).max()
+        };
+        assert_eq!(next_key().await, "", "a process of 0.1.5 would disagree with any other key");
+        assert!(newest_format().await < Some(3));
+
+        finish_upgrade(&node);
+        until(async || newest_format().await == Some(3)).await;
+        assert_eq!(next_key().await, "7");
     });
 }
 
