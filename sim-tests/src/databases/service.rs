@@ -12,8 +12,8 @@ use waltz_client::errors::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
 use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
-    Backlog, CallbackError, ClientCallbacks, CreationId, Entity, EventKind, Events, FeedStart,
-    ImportStep, LockKind, LogFork, Mark, PartitionId, Planted, Transaction, TransactionBuilder,
+    CallbackError, ClientCallbacks, CreationId, Entity, EventKind, Events, FeedStart, ImportStep,
+    LockKind, LogFork, Mark, PartitionId, Planted, Transaction, TransactionBuilder,
     TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
@@ -367,8 +367,8 @@ impl ClientCallbacks for Service {
         self.drive(self.marks.identify(), &[]).await.0.map_err(callback_error)
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        self.marks.on_backlog(partition, backlog);
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        self.marks.on_backlog(partition, end);
     }
 
     fn take_skipped_hook_count(&self) -> u64 {

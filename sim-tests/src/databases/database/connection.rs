@@ -84,7 +84,7 @@ impl Connection {
         let mut state = self.database.lock();
         let migrations = state.migrations.len();
         Ok(if sql.contains("AS database_name") {
-            row(["app".to_owned(), format!("host-{}", state.host), state.server.to_string()])
+            row(["app".to_owned(), format!("host-{}", state.host)])
         } else if sql.contains("set_config('waltz.role'") {
             fix_snapshot(&mut state, self.number)?;
             state.session(self.number)?.has_savepoint = true;

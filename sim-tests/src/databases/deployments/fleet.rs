@@ -23,6 +23,9 @@ use crate::databases::{Database, PAUSE, Service};
 use crate::history::JournalHistory;
 use crate::workloads::{Stage, service_host};
 
+/// One of Waltz's own records, which no `apply` gets. It holds back retention until a worker has handled it.
+pub(super) const TIMER: &str = "waltz-timer";
+
 /// How long instances may take to catch up, or to report a passed event.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(45);
 
@@ -67,8 +70,8 @@ impl Log {
 struct Instance {
     release: Release,
     requests: mpsc::UnboundedSender<Request>,
-    /// Whether the database's server may have changed since the instance last looked. It then skips some hooks.
-    may_doubt_hooks: bool,
+    /// Whether it may still notice that its database was replaced. It then skips some hooks.
+    may_restart_feeds: bool,
 }
 
 impl Instance {
@@ -122,7 +125,7 @@ impl Fleet {
             let client = Client::connect_on(host.runtime(), config, service).await;
             instance::serve(client.expect("nobody gives up"), received).await;
         }));
-        self.instances.insert(number, Instance { release, requests, may_doubt_hooks: false });
+        self.instances.insert(number, Instance { release, requests, may_restart_feeds: false });
     }
 
     pub(super) fn deploy_all(&mut self, release: Release) {
@@ -150,9 +153,9 @@ impl Fleet {
         }
     }
 
-    pub(super) fn fail_over(&mut self) {
-        self.database.promote_standby();
-        self.instances.values_mut().for_each(|instance| instance.may_doubt_hooks = true);
+    /// Notes that the running instances will restart their feeds, at a time that the operator does not know.
+    pub(super) fn expect_feed_restarts(&mut self) {
+        self.instances.values_mut().for_each(|instance| instance.may_restart_feeds = true);
     }
 
     /// Returns the serial number of the decision's transaction.
@@ -164,7 +167,7 @@ impl Fleet {
         entry.serial
     }
 
-    /// Has each instance decide, while another service appends one of its `events` or a timer to the same partition.
+    /// Has each instance decide, while another service appends one of the `events` to the same partition.
     pub(super) async fn trade(&mut self, events: &[&'static str]) -> anyhow::Result<()> {
         let partition = PARTITIONS[self.below(PARTITIONS.len() as u32) as usize];
         for number in 0..INSTANCES {
@@ -180,12 +183,12 @@ impl Fleet {
             };
         }
         sleep(self.random.between(Duration::ZERO, PAUSE / 20)).await;
-        match events.get(self.below(events.len() as u32 + 1) as usize) {
-            Some(&event) => _ = self.log.append(partition, event).await?,
-            None => {
+        match events[self.below(events.len() as u32) as usize] {
+            TIMER => {
                 let timer = Timer::new("remind", "order").after(SECOND, "");
                 self.log.client.append(partition, timer).await?;
             }
+            event => _ = self.log.append(partition, event).await?,
         }
         sleep(self.random.between(Duration::ZERO, PAUSE / 2)).await;
         Ok(())
@@ -254,7 +257,7 @@ impl Fleet {
 
     /// Checks that the hooks of a plain append and of a decision run. All instances must have caught up.
     pub(super) async fn check_hooks(&mut self) -> anyhow::Result<()> {
-        if self.instances.values().any(|instance| instance.may_doubt_hooks) {
+        if self.instances.values().any(|instance| instance.may_restart_feeds) {
             return Ok(());
         }
         let numbers = Vec::from_iter(self.instances.keys().copied());

@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use madsim::time::sleep;
 use waltz_client::Mark;
 
-use super::fleet::Fleet;
+use super::fleet::{Fleet, TIMER};
 use super::instance::{MAIL, REFUND, Release, SALE, VIEW};
 use super::{INSTANCES, PARTITIONS};
 use crate::databases::PAUSE;
@@ -64,11 +64,11 @@ impl Operator {
         if self.fleet.below(3) > 0 {
             self.replicate();
         }
-        self.storm(6).await?;
-        self.settle().await?;
         if self.fleet.below(3) == 0 {
             self.restore_while_idle().await?;
         }
+        self.storm(6).await?;
+        self.settle().await?;
 
         // The old instances have to wait at each partition's next refund.
         self.fleet.stop(CANARY);
@@ -124,8 +124,8 @@ impl Operator {
     }
 
     async fn trade(&mut self) -> anyhow::Result<()> {
-        let events = [SALE, MAIL, MAIL, VIEW, REFUND, REFUND];
-        self.fleet.trade(if self.has_served { &events[..] } else { &events[..4] }).await
+        let events = [SALE, MAIL, MAIL, VIEW, TIMER, REFUND, REFUND];
+        self.fleet.trade(if self.has_served { &events[..] } else { &events[..5] }).await
     }
 
     /// Trades, and injects a fault after each of so many rounds.
@@ -154,10 +154,11 @@ impl Operator {
     async fn fail_over_during_pause(&mut self, number: u32) -> anyhow::Result<()> {
         let host = service_host(number);
         self.fleet.stage.world.pause(&host);
-        if self.fleet.below(2) == 0 {
+        if self.fleet.below(4) > 0 {
             self.replicate();
         }
-        for _ in 0..3 {
+        self.fleet.log.append_everywhere(MAIL).await?;
+        for _ in 0..2 {
             self.trade().await?;
         }
         self.fail_over();
@@ -165,13 +166,17 @@ impl Operator {
         Ok(())
     }
 
-    /// Only instances that have caught up can notice a restore on the same server, so all others have to be restarted.
+    /// Only instances that have caught up can notice a restore on the same server, so none is restarted here. The old
+    /// ones refill the database before the canary reads its marks again.
     async fn restore_while_idle(&mut self) -> anyhow::Result<()> {
         self.fleet.settle().await?;
+        self.fleet.stage.world.pause(&service_host(CANARY));
         self.restore();
+        self.fleet.log.append_everywhere(SALE).await?;
         for _ in 0..3 {
             self.trade().await?;
         }
+        self.fleet.stage.world.resume(&service_host(CANARY));
         self.settle().await
     }
 
@@ -187,11 +192,15 @@ impl Operator {
 
     fn fail_over(&mut self) {
         self.note_loss();
-        self.fleet.fail_over();
+        self.fleet.database.promote_standby();
+        self.fleet.expect_feed_restarts();
     }
 
     /// The old instances may pass refunds if the database goes back to before their declaration.
     fn note_loss(&mut self) {
-        self.fleet.may_pass_refunds |= self.has_served && !self.has_standby_declaration;
+        if self.has_served && !self.has_standby_declaration {
+            self.fleet.may_pass_refunds = true;
+            self.fleet.expect_feed_restarts();
+        }
     }
 }

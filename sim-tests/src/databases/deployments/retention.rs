@@ -94,7 +94,7 @@ async fn await_trim(fleet: &mut Fleet) -> anyhow::Result<()> {
     if fleet.below(2) == 0 {
         fleet.database.relocate();
     }
-    sleep(CONSUMER_PERIOD).await;
+    sleep(CONSUMER_PERIOD + SECOND).await;
     let began = Instant::now();
     for (partition, mark) in PARTITIONS.into_iter().zip(fleet.marks()) {
         while fleet.log.history.start(partition) < mark {
