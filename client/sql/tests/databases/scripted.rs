@@ -33,7 +33,7 @@ impl Scripts {
 
 impl<DB: TestDatabase> SqlApply<DB> for Scripts {
     fn events(&self) -> Events {
-        Events::all()
+        Events::new(["*", "waltz-erased:ignored"])
     }
 
     async fn apply(

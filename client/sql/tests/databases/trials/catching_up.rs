@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use sqlx::Sqlite;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, ClientCallbacks, Mark, NoDatabase, PartitionId,
-    Transaction,
+    AppendRequest, Backlog, CallbackError, Client, ClientCallbacks, Events, Mark, NoDatabase,
+    PartitionId, Transaction,
 };
 use waltz_sql::SqlCallbacks;
 
@@ -40,6 +40,14 @@ impl ClientCallbacks for Interfering {
 
     async fn apply_transaction(&self, transaction: &Transaction) -> Result<(), CallbackError> {
         self.database.apply_transaction(transaction).await
+    }
+
+    fn events(&self) -> Option<Events> {
+        self.database.events()
+    }
+
+    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
+        self.database.on_backlog(partition, backlog);
     }
 
     fn trials(&self) -> Option<TrialSettings> {

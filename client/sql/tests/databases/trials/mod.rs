@@ -11,7 +11,8 @@ use sqlx::Sqlite;
 use tokio::time::timeout;
 use waltz_client::errors::{OutcomeError, SubmitError};
 use waltz_client::{
-    CallbackError, Client, ClientCallbacks, Mark, PartitionId, Transaction, TransactionBuilder,
+    CallbackError, Client, ClientCallbacks, Mark, PartitionId, PartitionLocalLock, Transaction,
+    TransactionBuilder,
 };
 use waltz_sql::{KeyDatabase, SqlCallbacks, SqlKeyStore, StatementError};
 
@@ -100,6 +101,7 @@ async fn decisions_create_vault_keys_in_the_same_database<DB: TestDatabase + Key
                 let mut rows = database.read(&mut builder).await?;
                 let secret = vault.encrypt(person, "address").await?;
                 let cents = DB::integer(&rows.fetch_one(READ).await?);
+                builder.write_lock(PartitionLocalLock::new("account", 0));
                 builder.data_bytes(INCREMENT.replace("{read}", &cents.to_string()));
                 Ok(builder.commit(secret))
             }
