@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock};
 use sqlx::Sqlite;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
-    AppendRequest, Backlog, CallbackError, Client, ClientCallbacks, Events, Mark, NoDatabase,
-    PartitionId, Transaction,
+    AppendRequest, CallbackError, Client, ClientCallbacks, Events, Mark, NoDatabase, PartitionId,
+    Transaction,
 };
 use waltz_sql::SqlCallbacks;
 
@@ -46,8 +46,8 @@ impl ClientCallbacks for Interfering {
         self.database.events()
     }
 
-    fn on_backlog(&self, partition: PartitionId, backlog: Backlog) {
-        self.database.on_backlog(partition, backlog);
+    fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
+        self.database.on_backlog(partition, end);
     }
 
     fn trials(&self) -> Option<TrialSettings> {
