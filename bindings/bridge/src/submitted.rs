@@ -135,9 +135,10 @@ impl Submitted {
     }
 }
 
-/// Names the transaction at which the partition is stalled, if it is. The Rust error has no room for that.
+/// Says why the partition is stalled or not mounted, if it is. The Rust error has no room for that.
 fn with_stall(deadline: SubmitError, client: &Client, partition: PartitionId) -> SubmitError {
-    match client.standstills().get(&partition) {
+    let problem = || client.health().partitions.remove(&partition)?.problem;
+    match client.standstills().remove(&partition).or_else(problem) {
         Some(why) => SubmitError::Context(Fault::timed_out(format!("{deadline}: {why}")).into()),
         None => deadline,
     }

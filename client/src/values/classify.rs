@@ -5,7 +5,8 @@ use waltz_protocol::wire::OperatorRefusal;
 
 use crate::errors::{
     AccessRefusal, AppendError, AppendRefusal, ClientError, Conflict, ConnectError, FeedError,
-    FetchError, OnceError, RecordError, Refusal, RefusedAppend, SubmitError,
+    FetchError, NoLock, OnceError, RecordError, Refusal, RefusedAppend, SubmitError,
+    UndeclaredEvent,
 };
 use crate::values::error::OperateError;
 use crate::values::stall::StaleUntilDeadline;
@@ -121,6 +122,9 @@ impl Classify for SubmitError {
                 if cause.is::<StaleUntilDeadline>() || cause.is::<Overloaded>() =>
             {
                 ErrorKind::TimedOut
+            }
+            Self::Context(cause) if cause.is::<NoLock>() || cause.is::<UndeclaredEvent>() => {
+                ErrorKind::Refused
             }
             Self::Context(cause) => match cause.downcast_ref() {
                 Some(TrialError::TooSlow(_) | TrialError::ApplyTooSlow(_)) => ErrorKind::TimedOut,
