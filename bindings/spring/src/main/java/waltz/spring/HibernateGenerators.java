@@ -71,11 +71,16 @@ final class HibernateGenerators {
             int targets = targetsOf(entity).size();
             boolean isLink = targets >= 2 && targets == entity.getNumberOfAttributeMappings()
                 && !referenced.contains(entity.getEntityName());
-            if (isLink || names.stream().anyMatch(listed::contains)) {
+            if (isLink || names.stream().anyMatch(name -> isListed(name, listed))) {
                 allowed.addAll(names);
             }
         }
         return allowed;
+    }
+
+    /** A listed name may begin with a schema. */
+    private static boolean isListed(String name, Set<String> listed) {
+        return listed.stream().anyMatch(one -> one.equals(name) || one.endsWith("." + name));
     }
 
     /** The names of the entities that the to-one associations of an entity refer to. */

@@ -23,6 +23,7 @@ import waltz.client.PartitionLocalLock;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
+import waltz.client.WriteGuard;
 import waltz.spring.test.WithChecks;
 import waltz.spring.test.WithTestCluster;
 
@@ -56,7 +57,7 @@ class IntegerKeysTest {
             this.jdbc = jdbc;
             jdbc.execute("CREATE TABLE loan (id BIGINT PRIMARY KEY, book VARCHAR(9))");
             jdbc.execute("CREATE TABLE counter (name VARCHAR(9) PRIMARY KEY, last_id BIGINT)");
-            jdbc.execute("INSERT INTO counter VALUES ('loan', 0)");
+            WriteGuard.bypassLog(() -> jdbc.execute("INSERT INTO counter VALUES ('loan', 0)"));
         }
 
         long lend(TransactionBuilder builder, String book) {
