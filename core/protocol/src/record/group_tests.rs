@@ -8,7 +8,10 @@ use super::*;
 fn the_labels_match_the_golden_file() {
     let run = groups(Encoding::Plain, &[2]);
     let record = run.records().next().unwrap();
-    let labels = hex::encode(&record.body[24..record.data_offset()]);
+    let alias = (LockKind::Append, LockId::new("order", 17));
+    assert_eq!(record.locks().skip(3).collect::<Vec<_>>(), [alias]);
+    assert_eq!(record.exact_locks().count(), 3);
+    let labels = hex::encode(&record.body[32..record.data_offset()]);
     assert_eq!(labels, include_str!("golden/group.txt").replace(char::is_whitespace, ""));
     assert_eq!(record.group(), Some(IdRange { first: TransactionId(0), last: TransactionId(1) }));
     assert!(record.labels().tags().eq(["order=17"]));
