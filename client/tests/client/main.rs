@@ -29,6 +29,7 @@ mod import;
 mod in_doubt;
 mod keys;
 mod labels;
+mod locks;
 mod logs;
 mod mark_checks;
 mod metrics;
