@@ -21,7 +21,7 @@ final class Batch implements TransactionFramework.Participant {
     private final Set<String> generatedColumns;
     /** One for each transaction of the log, in order. */
     private final List<DeferredHooks> deferred = new ArrayList<>();
-    /** The column of a key that JPA has generated for the latest transaction without permission, or null. */
+    /** The column of a generated key that the latest transaction has inserted without permission, or null. */
     private String forbiddenKey;
     private int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
     private volatile boolean mayHaveGeneratedKeys;
@@ -48,7 +48,7 @@ final class Batch implements TransactionFramework.Participant {
         new JoinedTransaction(manager, connection, hooks).run(code);
     }
 
-    /** Called when JPA inserts a row whose key it has generated. The column is named as {@code table.column}. */
+    /** Called when JPA inserts a row whose key is generated. The column is named as {@code table.column}. */
     void onGeneratedKey(String column) {
         if (!generatedColumns.contains(column)) {
             forbiddenKey = column;

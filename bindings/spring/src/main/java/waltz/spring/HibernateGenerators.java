@@ -41,8 +41,8 @@ final class HibernateGenerators {
     }
 
     /**
-     * Reports each insert with a key that Hibernate has generated. The database sees an ordinary value there, and a
-     * pooled sequence is called for only a few of them.
+     * Reports each insert with a generated key. The native library can't find them all: it sees an ordinary value where
+     * Hibernate has generated a UUID or used a pooled sequence, and it can't read the catalog of H2.
      */
     static void watchKeys(EntityManagerFactory factory) {
         EventListenerGroup<PreInsertEventListener> listeners = factory.unwrap(SessionFactoryImplementor.class)
@@ -62,7 +62,7 @@ final class HibernateGenerators {
         Set<String> referenced = entities.stream().flatMap(entity -> targetsOf(entity).stream())
             .collect(Collectors.toSet());
         List<String> allowed = new ArrayList<>();
-        entities.removeIf(entity -> !runsInMemory(entity.getGenerator()));
+        entities.removeIf(entity -> !hasGeneratedKey(entity));
         for (EntityPersister entity : entities) {
             List<String> names = new ArrayList<>(List.of(keyColumnOf(entity)));
             if (entity.getGenerator() instanceof SequenceStyleGenerator generator) {
@@ -96,11 +96,16 @@ final class HibernateGenerators {
 
     private static boolean reportKey(PreInsertEvent event) {
         Batch batch = Batch.current();
-        if (batch != null && runsInMemory(event.getPersister().getGenerator())) {
+        if (batch != null && hasGeneratedKey(event.getPersister())) {
             batch.onGeneratedKey(keyColumnOf(event.getPersister()));
         }
         // True would veto the insert.
         return false;
+    }
+
+    private static boolean hasGeneratedKey(EntityPersister entity) {
+        Generator generator = entity.getGenerator();
+        return runsInMemory(generator) || (generator != null && generator.generatedOnExecution());
     }
 
     /** A composite key is named by its first column. */

@@ -103,7 +103,7 @@ final class PersistenceContexts {
     }
 
     /**
-     * Makes Hibernate report the keys that it generates to the current {@link Batch}. Returns the columns and
+     * Makes Hibernate report the generated keys that it inserts to the current {@link Batch}. Returns the columns and
      * sequences that may be generated, in lower case: the listed ones, their counterparts, and those of link entities.
      */
     static Set<String> watchGeneratedKeys(PlatformTransactionManager manager, List<String> listed) {
