@@ -25,11 +25,11 @@ class Mistake(NamedTuple):
 
 
 MESSAGES = {
-    "generated-id": "Replay check:.*generated id",
+    "generated-id": r"lets the database generate \w+\.id",
     "clock": "Replay check:.*reads the clock",
     "row-of-another-partition": "Replay check:.*another partition",
     "omitted-person": "Replay check:.*erased",
-    "missing-lock": "Lock check:.*lock is missing",
+    "missing-lock": "names no read or write lock",
     "misspelt-lock": "Lock check:.*misspelt",
     "wrong-kind": "Lock check:.*wrong kind",
     "wrong-key": r"Lock check:.*with decide\w* \(\w+\.py:\d+\).*wrong key",

@@ -140,7 +140,7 @@ def test_a_job_that_kills_its_process_is_parked_and_no_other(node):
             return sum(sample.value for metric in metrics for sample in metric.samples)
 
         with waltz.connect("{node}", partitions=[0]) as client:
-            @client.worker("w", events=["placed"], attempts=2, backoff=0, lease=0.5)
+            @client.worker("w", events=["placed"], start="beginning", attempts=2, backoff=0, lease=0.5)
             def worker(job):
                 if job.data == b"fatal":
                     os.kill(os.getpid(), signal.SIGKILL)

@@ -102,7 +102,7 @@ def test_a_restart_with_the_marks_of_another_copy_is_refused(cluster, client, ve
     assert rows(file, "v2") == ["a", "b"]
     # Later versions have to recognize this row.
     with contextlib.closing(sqlite3.connect(file)) as connection:
-        owner = connection.execute("SELECT * FROM v2_marks WHERE partition_id > 3").fetchall()
+        owner = connection.execute("SELECT * FROM v2_marks WHERE partition_id = 2147483647").fetchall()
     assert owner == [(2**31 - 1, 0, "6723bfdccc433651")]
 
 

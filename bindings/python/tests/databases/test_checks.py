@@ -60,7 +60,7 @@ def apply(transaction: waltz.Transaction, rows: waltz.Statements) -> None:
 def withdraw(decision: waltz.Decision, database: waltz.Database, *locks: waltz.Lock) -> None:
     with database.snapshot(decision) as rows:
         if rows.execute(BALANCE).fetchone() == (100,):
-            decision.append(WITHDRAWAL, event="withdrawn", write_locks=locks, read_locks=UNCONTENDED)
+            decision.append(WITHDRAWAL, event="withdrawn", write_locks=locks, read_locks=() if locks else UNCONTENDED)
 
 
 @pytest.fixture

@@ -175,14 +175,14 @@ def test_the_event_of_a_decision_has_to_be_applied_or_ignored(serve, shop, optio
     assert sales(shop) == []
 
 
-def test_an_event_that_the_database_has_passed_needs_a_confirmation(serve, shop, client):
+def test_an_event_that_the_database_has_passed_needs_a_confirmation(serve, shop, client, until):
     client.append(0, sale(1), event="refund")
     with serve({"sold": execute}) as service:
         service.flush()
     client.append(0, sale(2), event="refund")
     release = {"sold": execute, "refund": execute}
-    with pytest.raises(waltz.WaltzError, match="refund:confirmed"), serve(release) as service:
-        service.submit(0, lambda _: None, timeout=5)
+    with serve(release) as service:
+        until(lambda: "refund:confirmed" in (service.health.problem or ""))
     with serve(release, events=["refund:confirmed"]) as service:
         service.flush()
     assert sales(shop) == [2]

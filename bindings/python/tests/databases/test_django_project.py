@@ -58,7 +58,7 @@ def output_of(process, status=0, input=""):
         ("django test billing --noinput", "Ran 7 tests"),
         (
             f"pytest -c {os.devnull} --rootdir=. --noconftest -p no:cacheprovider billing/with_pytest.py",
-            "7 passed, 2 xfailed",
+            "8 passed, 2 xfailed",
         ),
     ],
     ids=["django", "pytest"],

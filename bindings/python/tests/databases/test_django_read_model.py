@@ -71,7 +71,7 @@ def test_a_view_reads_its_own_decision(project: None) -> None:
 
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
 def test_the_database_of_a_rebuild_is_a_read_model_too(project: None) -> None:
-    with empty_log(4) as log:
+    with empty_log(4, checks=False) as log:
         with waltz.connect(log.cluster) as writer:
             waltz.django.close()
             writer.entities(Account, 4).decide("ada", lambda _: ([7], None))

@@ -13,6 +13,8 @@ import waltz.sqlalchemy
 
 from .layers import UNTRIED
 
+# The second condition is the record of the import "people".
+RESET_MARKS = "UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4 OR partition_id = 1836179276"
 PEOPLE = [(1, None, "Oslo"), (2, 1, "Rome"), (3, 2, "Bern"), (4, 3, "Riga")]
 
 
@@ -84,7 +86,7 @@ def test_an_existing_database_adopts_its_setting_and_keeps_the_record(
     client.import_rows("people", rows())
     assert catch_up(sqlite, trials=trials) == PEOPLE
 
-    sqlite.execute("DELETE FROM people", "UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4")
+    sqlite.execute("DELETE FROM people", RESET_MARKS)
     assert catch_up(sqlite, skip_imports="people", trials=trials) == PEOPLE
 
 
@@ -151,7 +153,7 @@ def test_an_old_backup_that_is_restored_under_a_running_instance_does_not_skip(
         service.flush()
         client.import_rows("people", rows(PEOPLE[:3]))
         service.flush()
-        sqlite.execute("DELETE FROM people WHERE id > 1", "UPDATE waltz_marks SET next_id = 0 WHERE partition_id < 4")
+        sqlite.execute("DELETE FROM people WHERE id > 1", RESET_MARKS)
         client.import_rows("people", rows())
         assert stalls()
 

@@ -272,7 +272,7 @@ def test_a_rollback_past_the_guard_stops_the_partition_although_it_deallocates(p
         database.apply(transactions[0])
         with pytest.raises(waltz.DatabaseError, match="ended"):
             database.apply(transactions[1])
-    assert postgres.execute("SELECT next_id FROM waltz_marks") == [(-3,)]
+    assert postgres.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(-3,)]
 
 
 def test_a_role_that_may_not_list_prepared_statements_sends_text(postgres, transactions):

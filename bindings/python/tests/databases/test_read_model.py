@@ -58,7 +58,7 @@ def append_as_other_program(cluster: Any, data: str, partition: int = 0) -> int:
 
 
 @contextlib.contextmanager
-def serving(cluster: Any, store: Store, read_model: waltz.ReadModel, **options: Any) -> Iterator[waltz.Client]:
+def serving(cluster: Any, store: Store, read_model: Any, **options: Any) -> Iterator[waltz.Client]:
     database = waltz.Database(store.connect, read_model, tables=[TABLE])
     with contextlib.closing(database), waltz.connect(cluster, callbacks=database, **options) as client:
         yield client
@@ -155,7 +155,7 @@ def test_a_read_model_that_is_wired_wrongly_fails_loudly(cluster, client, sqlite
         client.entities(Account, 1).wait_applied("ada")
     with pytest.raises(TypeError, match="apply_batch"):
         waltz.Database(sqlite.connect, read_model, apply_together=print)
-    with serving(cluster, sqlite, lambda one, rows: read_model(one, rows)) as wrapped:
+    with serving(cluster, sqlite, {"*": lambda one, rows: read_model(one, rows)}) as wrapped:
         book(client.entities(Account, 1), 1)
         until(lambda: "directly" in wrapped.standstills.get(0, ""))
 

@@ -27,7 +27,6 @@ def run(cluster, client, monkeypatch):
         def lines():
             for partition in range(4):
                 client.append(partition, b"\xff", event="parking.paid")
-                client.append(partition, b"\xff")
                 client.append_group(partition, [waltz.Timer("reminder", "ada").after(60, "")])
             test(script)
             yield from ()

@@ -42,6 +42,10 @@ def test_the_checks_are_on_by_default(waltz_log, marks):
         Customer.objects.update(invoices=5)
 
 
+def test_the_checks_accept_a_log_of_which_nothing_is_applied(waltz_log):
+    waltz.django.submit(0, lambda decision: decision.append("", event="viewed"))
+
+
 @pytest.mark.parametrize("count", [1, pytest.param(3, marks=pytest.mark.waltz_partitions(3))])
 def test_the_log_has_one_partition_unless_a_marker_says_otherwise(waltz_log, count):
     assert waltz.django.client().partitions == count
