@@ -12,10 +12,21 @@ fn the_labels_match_the_golden_file() {
     assert_eq!(record.locks().skip(3).collect::<Vec<_>>(), [alias]);
     assert_eq!(record.exact_locks().count(), 3);
     let labels = hex::encode(&record.body[32..record.data_offset()]);
-    assert_eq!(labels, include_str!("golden/group.txt").replace(char::is_whitespace, ""));
+    assert_eq!(labels, include_str!("golden/alias.txt").replace(char::is_whitespace, ""));
     assert_eq!(record.group(), Some(IdRange { first: TransactionId(0), last: TransactionId(1) }));
     assert!(record.labels().tags().eq(["order=17"]));
     assert_eq!(record.labels().iter().count(), 0);
+}
+
+/// Releases up to 0.1.5 stored the same record without the alias.
+#[test]
+fn the_labels_of_earlier_releases_are_read() {
+    let stored = include_str!("golden/group.txt").replace(char::is_whitespace, "");
+    let stored = hex::decode(stored).unwrap();
+    let labels = LabelsView::parse(&stored).unwrap();
+    assert_eq!(labels.encoded_bytes(), stored.len());
+    assert!(labels.tags().eq(["order=17"]));
+    assert_eq!(labels.iter().count(), 0);
 }
 
 #[test]
