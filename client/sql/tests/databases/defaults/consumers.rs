@@ -7,8 +7,8 @@ use sqlx::sqlite::SqlitePoolOptions;
 use sqlx::{AssertSqlSafe, Sqlite};
 use tokio::time::{pause, resume, sleep, timeout};
 use waltz_client::errors::FeedError;
-use waltz_client::operator::{LogChange, LogSettings, OperatorRequest};
-use waltz_client::{FeedOptions, Mark, RebuildOptions};
+use waltz_client::operator::{self, LogSettings, OperatorRequest};
+use waltz_client::{FeedOptions, Mark, NoDatabase, RebuildOptions};
 use waltz_sql::SqlCallbacks;
 
 use super::{ACCOUNTS, Database, Log, Names, P, Statements, TIMEOUT, book};
@@ -29,6 +29,17 @@ async fn skip_a_second() {
 }
 
 impl Log {
+    async fn retaining_for_a_second() -> Self {
+        let Self { writer: operator, config, cluster } = Self::new().await;
+        let settings =
+            LogSettings { retain_age: Some(Duration::from_secs(1)), ..LogSettings::default() };
+        let log = operator::Log { name: "shop".to_owned(), partitions: 1, replicas: 1, settings };
+        operator.operate(OperatorRequest::CreateLog { log }).await.unwrap();
+        let config = config.log("shop");
+        let writer = cluster.connect(config.clone(), NoDatabase::newest()).await.unwrap();
+        Self { writer, config, cluster }
+    }
+
     /// The consumers of databases, each with the number of transactions that it has released.
     async fn consumers(&self) -> BTreeMap<String, u64> {
         let all = self.writer.consumers(None).await.unwrap().into_iter();
@@ -88,14 +99,7 @@ async fn instances_share_a_consumer_and_another_database_has_its_own<DB: TestDat
 
 #[tokio::test]
 async fn retention_waits_for_a_service_that_has_paused() {
-    let log = Log::new().await;
-    let settings =
-        LogSettings { retain_age: Some(Duration::from_secs(1)), ..LogSettings::default() };
-    let change = LogChange { name: None, partitions: None, settings: Some(settings) };
-    log.writer
-        .operate(OperatorRequest::AlterLog { name: "default".to_owned(), change })
-        .await
-        .unwrap();
+    let log = Log::retaining_for_a_second().await;
     let database = Database::<Sqlite>::new().await;
     let shop = log.serve(&database, EVENTS).await;
     shop.submit("sale", book(1)).await.unwrap();

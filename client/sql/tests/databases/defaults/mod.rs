@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use waltz_client::erasure::ERASED_EVENT;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, CallbackError, Client, Deciding, NoDatabase, PartitionId, Transaction,
-    TransactionBuilder, Utf8,
+    AppendRequest, CallbackError, Client, ClientConfig, Deciding, NoDatabase, PartitionId,
+    Transaction, TransactionBuilder, Utf8,
 };
 use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlOptions};
 
@@ -66,6 +66,7 @@ impl<DB: TestDatabase> SqlApply<DB> for Statements {
 /// A cluster, and a client of another service that appends without any check.
 struct Log {
     writer: Client,
+    config: ClientConfig,
     cluster: TestCluster,
 }
 
@@ -73,8 +74,7 @@ impl Log {
     async fn new() -> Self {
         let cluster = TestCluster::start();
         let writer = cluster.client(NoDatabase::newest()).await;
-        writer.flush().await.expect("the log is created");
-        Self { writer, cluster }
+        Self { writer, config: cluster.client_config(), cluster }
     }
 
     async fn append(&self, event: &str, statement: impl Into<String>) {
@@ -89,7 +89,8 @@ impl Log {
         &self,
         database: SqlCallbacks<DB, Statements>,
     ) -> Instance<DB> {
-        Instance { client: self.cluster.client(database.clone()).await, database }
+        let client = self.cluster.connect(self.config.clone(), database.clone()).await.unwrap();
+        Instance { client, database }
     }
 
     /// Starts an instance with default options, and waits until it has caught up.
