@@ -371,6 +371,14 @@ impl ClientCallbacks for Service {
         self.marks.on_backlog(partition, end);
     }
 
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        self.marks.new_server(partition)
+    }
+
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        self.marks.on_log_end(partition, server, end);
+    }
+
     fn take_skipped_hook_count(&self) -> u64 {
         self.marks.take_skipped_hook_count()
     }
