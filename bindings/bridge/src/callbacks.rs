@@ -191,6 +191,14 @@ impl ClientCallbacks for Callbacks {
         }
     }
 
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        self.table.as_ref()?.marks().new_server(partition)
+    }
+
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        self.table.iter().for_each(|table| table.marks().on_log_end(partition, server, end));
+    }
+
     fn take_skipped_hook_count(&self) -> u64 {
         self.table.as_ref().map_or(0, |table| table.marks().take_skipped_hook_count())
     }

@@ -86,9 +86,9 @@ pub enum Error<E> {
         /// The transaction that the client would apply next.
         id: TransactionId,
     },
-    /// The database has another server than when the feed started, or has lost its record of the declared events.
+    /// The database has lost its record of the declared events.
     #[error(
-        "partition {partition}: the database was restarted, restored or failed over since the feed started"
+        "partition {partition}: the database no longer records the declared events, so it was restored or an event was retired"
     )]
     Replaced {
         /// The partition.

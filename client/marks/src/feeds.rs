@@ -16,15 +16,21 @@ pub(crate) struct Feeds {
 
 #[derive(Debug)]
 pub(crate) struct Started {
+    /// The server on which hooks may run.
     pub(crate) server: Option<u64>,
+    /// Where the log ended after the feed had first seen that server, unless it has started there.
+    pub(crate) before_server: Mark,
+    /// Another server that the database was seen on.
+    pub(crate) new_server: Option<u64>,
     pub(crate) must_restart: bool,
 }
 
-impl Feeds {
-    /// Has the feeds restart that did not start on this server, or all if the database `has_lost_events`.
-    pub(crate) fn restart_outdated(&mut self, server: Option<u64>, has_lost_events: bool) {
-        for feed in self.started.values_mut() {
-            feed.must_restart |= has_lost_events || feed.server != server;
-        }
+impl Started {
+    pub(crate) fn on(server: Option<u64>) -> Self {
+        Self { server, before_server: Mark::NONE, new_server: None, must_restart: false }
+    }
+
+    pub(crate) fn note_server(&mut self, server: Option<u64>) {
+        self.new_server = server.filter(|_| server != self.server);
     }
 }

@@ -136,6 +136,22 @@ impl Marks {
         self.instance.known().feeds.backlog_ends.insert(partition, end);
     }
 
+    /// Identifies the database's server if it has changed. No hooks run there until [`Self::on_log_end`] is called.
+    pub fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        self.instance.known().feeds.started.get(&partition)?.new_server
+    }
+
+    /// Takes where the log has ended after [`Self::new_server`] returned `server`. Later transactions get their hooks.
+    pub fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        let feeds = &mut self.instance.known().feeds;
+        if let Some(feed) = feeds.started.get_mut(&partition)
+            && feed.new_server.take_if(|newest| *newest == server).is_some()
+        {
+            feed.server = Some(server);
+            feed.before_server = end;
+        }
+    }
+
     /// Returns for how many transactions [`Guard::request_commit`] has refused the hooks since the last call.
     pub fn take_skipped_hook_count(&self) -> u64 {
         std::mem::take(&mut self.instance.known().feeds.skipped_hooks)

@@ -273,6 +273,14 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
         self.shared.marks.on_backlog(partition, end);
     }
 
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        self.shared.marks.new_server(partition)
+    }
+
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        self.shared.marks.on_log_end(partition, server, end);
+    }
+
     fn take_skipped_hook_count(&self) -> u64 {
         self.shared.marks.take_skipped_hook_count()
     }

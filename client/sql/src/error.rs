@@ -65,9 +65,9 @@ pub enum SqlError {
         /// The transaction that the client would apply next.
         id: TransactionId,
     },
-    /// The database may have lost transactions, so the client restarts the partition's feed.
+    /// The database has lost its record of the declared events, so the client restarts the partition's feed.
     #[error(
-        "partition {partition}: the database was restarted, restored or failed over since the feed started"
+        "partition {partition}: the database no longer records the declared events, so it was restored or an event was retired"
     )]
     Replaced {
         /// The partition.

@@ -2,6 +2,8 @@
 //!
 //! The database integration chooses the consumer's name, which differs for a clone of the database. The name changes
 //! under a running client if the database moves to another server. That client then removes the former consumer.
+//!
+//! The same task asks where the log ends after the database's server has changed, which decides about after-commit hooks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +35,7 @@ pub(crate) struct DatabaseHold {
     first_name: OnceCell<Option<String>>,
     /// Where each feed has started, until the consumer has been set there.
     starts: Mutex<BTreeMap<PartitionId, (Mark, Option<CreationId>)>>,
-    has_started: Notify,
+    has_work: Notify,
 }
 
 impl DatabaseHold {
@@ -56,7 +58,7 @@ impl DatabaseHold {
             && self.first_name.get_or_try_init(|| callbacks.identify_database()).await?.is_some()
         {
             self.starts().insert(partition, start);
-            self.has_started.notify_one();
+            self.has_work.notify_one();
         }
         Ok(())
     }
@@ -80,10 +82,33 @@ pub(crate) fn report_backlog(
     }
 }
 
+/// Wakes the task if a batch or a trial has found the database on another server.
+pub(crate) fn check_server(shared: &Shared, callbacks: &dyn AnyCallbacks, partition: PartitionId) {
+    if callbacks.new_server(partition).is_some() {
+        shared.database_hold.has_work.notify_one();
+    }
+}
+
+/// Handles the partitions whose database has a new server, which may lack what another instance had applied.
+async fn follow_new_server(client: &Client, callbacks: &dyn AnyCallbacks) {
+    for partition in client.mounted() {
+        let Some((server, mark)) =
+            callbacks.new_server(partition).zip(client.high_water_mark(partition))
+        else {
+            continue;
+        };
+        client.shared.database_hold.starts().entry(partition).or_insert((mark, None));
+        // After a failure, the next batch or period asks again.
+        if let Ok(end) = client.end_of(partition).await {
+            callbacks.on_log_end(partition, server, end);
+        }
+    }
+}
+
 /// The task that registers and advances the consumer.
 #[derive(Default)]
 struct Mover {
-    /// `None` until a feed has started.
+    /// `None` if the client may not register consumers.
     name: Option<String>,
     /// Where this client has last set the consumer.
     held: BTreeMap<PartitionId, Mark>,
@@ -92,7 +117,7 @@ struct Mover {
     has_warned: bool,
 }
 
-/// Returns when all handles of the client are gone, or if it may not register consumers.
+/// Returns when all handles of the client are gone.
 pub(crate) async fn run(
     shared: Arc<Shared>,
     callbacks: Weak<dyn AnyCallbacks>,
@@ -100,7 +125,7 @@ pub(crate) async fn run(
     clock: Clock,
 ) -> Option<()> {
     let hold = &shared.database_hold;
-    hold.has_started.notified().await;
+    hold.has_work.notified().await;
     let mut mover = Mover { name: hold.first_name.get()?.clone(), ..Mover::default() };
     let mut due = clock.now() + PERIOD;
     loop {
@@ -108,10 +133,13 @@ pub(crate) async fn run(
             due = clock.now() + PERIOD;
             mover.identify(&*callbacks.upgrade()?).await;
         }
+        follow_new_server(&handle()?, &*callbacks.upgrade()?).await;
         let mut pause = due.since(clock.now());
         match mover.move_all(&handle()?).await {
             Ok(()) => {}
-            Err(OperateError::Denied(_) | OperateError::Closed) => return None,
+            Err(OperateError::Closed) => return None,
+            // A client that has been allowed before may only be waiting for a new token.
+            Err(OperateError::Denied(_)) if mover.held.is_empty() => mover.name = None,
             Err(OperateError::TimedOut(_)) => pause = pause.min(RETRY_PAUSE),
             Err(error) if !std::mem::replace(&mut mover.has_warned, true) => {
                 let consumer = mover.name.as_deref();
@@ -119,7 +147,7 @@ pub(crate) async fn run(
             }
             Err(_) => {}
         }
-        clock.timeout(pause, hold.has_started.notified()).await;
+        clock.timeout(pause, hold.has_work.notified()).await;
     }
 }
 
@@ -127,7 +155,8 @@ impl Mover {
     /// Asks the database for its consumer's name again. While it does not answer, it applies nothing either.
     async fn identify(&mut self, callbacks: &dyn AnyCallbacks) {
         let Ok(Some(name)) = callbacks.identify_database().await else { return };
-        if let Some(former) = self.name.replace(name.clone()).filter(|former| *former != name) {
+        if let Some(former) = self.name.take_if(|former| *former != name) {
+            self.name = Some(name.clone());
             let held = std::mem::take(&mut self.held).into_keys();
             self.former.extend(held.map(|partition| (partition, former.clone())));
             self.former.retain(|(_, former)| *former != name);

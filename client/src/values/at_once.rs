@@ -134,6 +134,14 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
         self.callbacks.on_backlog(partition, end);
     }
 
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        self.callbacks.new_server(partition)
+    }
+
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        self.callbacks.on_log_end(partition, server, end);
+    }
+
     fn take_skipped_hook_count(&self) -> u64 {
         self.callbacks.take_skipped_hook_count()
     }

@@ -222,7 +222,7 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     }
 
     /// Returns the events that the database has declared. The client then refuses a decision that appends another event,
-    /// or that reads the database without a lock. Database integrations implement this and the next three methods, and
+    /// or that reads the database without a lock. Database integrations implement this and the next five methods, and
     /// callbacks that wrap one have to forward them.
     fn events(&self) -> Option<Events> {
         None
@@ -240,6 +240,18 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// there may have run already. `None` means that the feed has not reached that mark. This must not block.
     fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
         let _ = (partition, end);
+    }
+
+    /// Identifies the database's server if it has changed since the feed started, as after a failover. The client then
+    /// asks where the log ends, and calls [`Self::on_log_end`].
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        let _ = partition;
+        None
+    }
+
+    /// Tells the database up to where another instance may have run hooks before `server` took over.
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        let _ = (partition, server, end);
     }
 
     /// Returns for how many transactions the database has skipped the hooks since the last call.

@@ -167,10 +167,10 @@ impl<E> Session<E> {
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
-                    self.count_skipped_hooks(partition);
                     let mut known = self.instance.known();
                     known.batch_limit(partition).committed();
                     known.collisions.committed();
+                    known.feeds.skipped_hooks += self.guard.take_skipped_hooks();
                     progress.applied(end);
                 }
                 Attempt::AppliedElsewhere(applied) => {

@@ -1,10 +1,11 @@
 //! What holds for a partition since its feed has started, and decides which after-commit hooks may run.
 //!
 //! A database can't show whether it has lost a transaction whose hooks have run. So hooks run only for a transaction that
-//! was committed after the feed had started, and only on the server that the database had then.
+//! was committed after the feed had started. An instance that lags does not notice a failover by its marks, so a
+//! transaction also has to be committed after the instance has first seen the database's current server.
 //!
-//! A restore or a failover need not set this instance's marks back, because it may lag or the log may be quiet. So the
-//! feed also restarts if the server has changed, or if the database no longer records the declared events.
+//! Nor need a restore set the marks of a quiet log back. So a feed also restarts if the database no longer records the
+//! declared events.
 
 use waltz_protocol::id::{PartitionId, TransactionId};
 
@@ -33,11 +34,7 @@ impl<E> Session<E> {
             self.release().await;
             Ok::<_, Setback<E>>(server)
         })?;
-        self.instance
-            .known()
-            .feeds
-            .started
-            .insert(partition, Started { server, must_restart: false });
+        self.instance.known().feeds.started.insert(partition, Started::on(server));
         Ok(())
     }
 
@@ -58,28 +55,15 @@ impl<E> Session<E> {
     /// Whether the hooks of a transaction may have run already. The session must have claimed the partition's mark.
     pub(super) fn are_hooks_in_doubt(&self, partition: PartitionId, id: TransactionId) -> bool {
         let planted = self.options().planted;
-        let end = self.instance.known().feeds.backlog_ends.get(&partition).copied();
-        let is_backlog = end.is_some_and(|end| end.is_none_or(|end| end.includes(id)));
-        is_backlog && !planted.has(MarksBug::RunHooksOfBacklog)
-            || self.has_other_server(partition) && !planted.has(MarksBug::RunHooksAfterServerChange)
-    }
-
-    fn has_other_server(&self, partition: PartitionId) -> bool {
         let server = self.backend.lock().identity.map(|identity| identity.server);
-        self.instance
-            .known()
-            .feeds
-            .started
-            .get(&partition)
-            .is_some_and(|feed| feed.server != server)
-    }
-
-    /// Counts the hooks that a committed batch has skipped. On another server, only a restart lets later hooks run.
-    pub(super) fn count_skipped_hooks(&self, partition: PartitionId) {
-        let skipped = self.guard.take_skipped_hooks();
-        let must_restart = skipped > 0 && self.has_other_server(partition);
         let feeds = &mut self.instance.known().feeds;
-        feeds.skipped_hooks += skipped;
-        feeds.started.entry(partition).and_modify(|feed| feed.must_restart |= must_restart);
+        let end = feeds.backlog_ends.get(&partition);
+        let is_backlog = end.is_some_and(|end| end.is_none_or(|end| end.includes(id)));
+        let precedes_server = feeds.started.get_mut(&partition).is_some_and(|feed| {
+            feed.note_server(server);
+            feed.new_server.is_some() || feed.before_server.includes(id)
+        });
+        is_backlog && !planted.has(MarksBug::RunHooksOfBacklog)
+            || precedes_server && !planted.has(MarksBug::RunHooksAfterServerChange)
     }
 }

@@ -59,7 +59,10 @@ impl<E> Session<E> {
         if self.instance.known().is_identified {
             let server = self.server().await?;
             let has_lost_events = self.has_lost_events(layout).await?;
-            self.instance.known().feeds.restart_outdated(server, has_lost_events);
+            for feed in self.instance.known().feeds.started.values_mut() {
+                feed.note_server(server);
+                feed.must_restart |= has_lost_events;
+            }
         }
         self.release().await;
         self.instance.known().is_identified = true;

@@ -89,6 +89,12 @@ pub(crate) trait AnyCallbacks: Send + Sync {
 
     fn on_backlog(&self, _: PartitionId, _: Option<Mark>) {}
 
+    fn new_server(&self, _: PartitionId) -> Option<u64> {
+        None
+    }
+
+    fn on_log_end(&self, _: PartitionId, _: u64, _: Mark) {}
+
     fn take_skipped_hook_count(&self) -> u64 {
         0
     }
@@ -187,6 +193,14 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
 
     fn on_backlog(&self, partition: PartitionId, end: Option<Mark>) {
         ClientCallbacks::on_backlog(self, partition, end);
+    }
+
+    fn new_server(&self, partition: PartitionId) -> Option<u64> {
+        ClientCallbacks::new_server(self, partition)
+    }
+
+    fn on_log_end(&self, partition: PartitionId, server: u64, end: Mark) {
+        ClientCallbacks::on_log_end(self, partition, server, end);
     }
 
     fn take_skipped_hook_count(&self) -> u64 {

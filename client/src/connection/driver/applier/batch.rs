@@ -12,7 +12,7 @@ use waltz_runtime::Timer;
 
 use super::committed::{Committed, poll_deadlines, report_overdue};
 use super::{Applier, read_model};
-use crate::connection::database_hold::report_backlog;
+use crate::connection::database_hold::{check_server, report_backlog};
 use crate::connection::driver::Event;
 use crate::connection::dynamic::Fed;
 use crate::connection::mark_checks::Access;
@@ -109,6 +109,7 @@ impl<T: Timer> Applier<T> {
                 .say(|| format!("partition {partition}: transaction {id} fails to apply: {error}"));
         }
         self.batch.clear();
+        check_server(&self.shared, &*self.callbacks, self.partition);
         self.finish_batch(attachment, mark, failure);
     }
 

@@ -26,7 +26,7 @@ use waltz_runtime::Timer;
 use super::trials::Queue;
 use super::{Event, in_words};
 use crate::connection::client::Client;
-use crate::connection::database_hold::report_backlog;
+use crate::connection::database_hold::{check_server, report_backlog};
 use crate::connection::dynamic::AnyCallbacks;
 use crate::connection::interrupt::Interrupt;
 use crate::connection::mark_checks::{CheckRequest, Checked, Stamp};
@@ -213,6 +213,7 @@ impl<T: Timer> Applier<T> {
                 if let Err(error) = queue.run(&*self.callbacks, applied, &mut self.timer).await {
                     self.rewind(attachment, applied, in_words(&error));
                 }
+                check_server(&self.shared, &*self.callbacks, self.partition);
                 *before_trial = works.len();
                 has_run = true;
             }
