@@ -17,8 +17,6 @@ ADA = {"cents": 900, "subscriber": "p1", "email": "ada@example.com"}
 
 
 class BillingTests(WaltzTestCase):
-    checks = True
-
     def setUp(self) -> None:
         patch = mock.patch("billing.mail.send")
         self.send_mail = patch.start()

@@ -108,7 +108,7 @@ pub(super) fn warn_of_unarchived_retention(settings: &Settings) {
     if retention.consumed {
         tracing::warn!(
             "--trim-consumed (retention.consumed) trims as soon as a partition has any consumer, even a rebuild or a \
-             worker; register a consumer for each service's database first"
+             worker; start each service with a SQL database, and register any other reader, first"
         );
     }
 }
