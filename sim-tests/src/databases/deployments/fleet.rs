@@ -71,7 +71,7 @@ struct Instance {
     release: Release,
     requests: mpsc::UnboundedSender<Request>,
     /// Whether it may still notice that its database was replaced. It then skips some hooks.
-    may_restart_feeds: bool,
+    may_skip_hooks: bool,
 }
 
 impl Instance {
@@ -125,7 +125,7 @@ impl Fleet {
             let client = Client::connect_on(host.runtime(), config, service).await;
             instance::serve(client.expect("nobody gives up"), received).await;
         }));
-        self.instances.insert(number, Instance { release, requests, may_restart_feeds: false });
+        self.instances.insert(number, Instance { release, requests, may_skip_hooks: false });
     }
 
     pub(super) fn deploy_all(&mut self, release: Release) {
@@ -153,9 +153,9 @@ impl Fleet {
         }
     }
 
-    /// Notes that the running instances will restart their feeds, at a time that the operator does not know.
-    pub(super) fn expect_feed_restarts(&mut self) {
-        self.instances.values_mut().for_each(|instance| instance.may_restart_feeds = true);
+    /// Notes that the running instances will notice a replaced database, at a time that the operator does not know.
+    pub(super) fn expect_skipped_hooks(&mut self) {
+        self.instances.values_mut().for_each(|instance| instance.may_skip_hooks = true);
     }
 
     /// Returns the serial number of the decision's transaction.
@@ -257,7 +257,7 @@ impl Fleet {
 
     /// Checks that the hooks of a plain append and of a decision run. All instances must have caught up.
     pub(super) async fn check_hooks(&mut self) -> anyhow::Result<()> {
-        if self.instances.values().any(|instance| instance.may_restart_feeds) {
+        if self.instances.values().any(|instance| instance.may_skip_hooks) {
             return Ok(());
         }
         let numbers = Vec::from_iter(self.instances.keys().copied());

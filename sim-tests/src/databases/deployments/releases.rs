@@ -193,14 +193,14 @@ impl Operator {
     fn fail_over(&mut self) {
         self.note_loss();
         self.fleet.database.promote_standby();
-        self.fleet.expect_feed_restarts();
+        self.fleet.expect_skipped_hooks();
     }
 
     /// The old instances may pass refunds if the database goes back to before their declaration.
     fn note_loss(&mut self) {
         if self.has_served && !self.has_standby_declaration {
             self.fleet.may_pass_refunds = true;
-            self.fleet.expect_feed_restarts();
+            self.fleet.expect_skipped_hooks();
         }
     }
 }
