@@ -103,7 +103,7 @@ def test_a_decision_that_has_read_has_to_name_a_lock(new_layer, name, shop, clie
         return decide
 
     layer = new_layer(name, shop, applies=["sold"], **options)
-    with pytest.raises((ValueError, waltz.WaltzError), match="lock"):
+    with pytest.raises(waltz.Refused, match="names no read or write lock"):
         layer.submit(selling())
     assert layer.submit(selling(TILL)).id == 0
 
@@ -169,7 +169,7 @@ def test_a_transaction_without_an_event_stalls_until_it_is_declared(serve, shop,
 @pytest.mark.parametrize("options", [{}, {"trials": False}], ids=str)
 def test_the_event_of_a_decision_has_to_be_applied_or_ignored(serve, shop, options):
     with serve({"sold": execute}, events=["viewed:ignored"], **options) as service:
-        with pytest.raises((ValueError, waltz.WaltzError), match="slod"):
+        with pytest.raises(waltz.Refused, match="slod"):
             service.submit(0, lambda decision: decision.append(sale(5), event="slod"))
         assert service.submit(0, lambda decision: decision.append(sale(5), event="viewed")).id == 0
     assert sales(shop) == []
