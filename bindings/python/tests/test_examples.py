@@ -29,7 +29,7 @@ MESSAGES = {
     "clock": "Replay check:.*reads the clock",
     "row-of-another-partition": "Replay check:.*another partition",
     "omitted-person": "Replay check:.*erased",
-    "missing-lock": "names no read or write lock",
+    "missing-lock": "names no read or write lock|Lock check:.*lock is missing",
     "misspelt-lock": "Lock check:.*misspelt",
     "wrong-kind": "Lock check:.*wrong kind",
     "wrong-key": r"Lock check:.*with decide\w* \(\w+\.py:\d+\).*wrong key",
@@ -41,8 +41,12 @@ def add(file: str, after: str, text: str) -> Edit:
     return file, after, after + text
 
 
-def payment_with(locks: str) -> Mistake:
-    return Mistake("pays_at_most", [("rules.py", 'write_locks=[waltz.Lock("account", item.account)]', locks)])
+# The middleware would turn a refused decision into a response, whose text the tests don't show.
+RAISE_REFUSALS: Edit = "errors.py", "waltz.WaltzError | ", ""
+
+
+def payment_with(locks: str, *others: Edit) -> Mistake:
+    return Mistake("pays_at_most", [("rules.py", 'write_locks=[waltz.Lock("account", item.account)]', locks), *others])
 
 
 def payment_in_partition_1(reference: str) -> list[Edit]:
@@ -51,7 +55,9 @@ def payment_in_partition_1(reference: str) -> list[Edit]:
 
 
 BILLING = {
-    "generated-id": Mistake("repeated", [("models.py", "BigIntegerField(primary_key=True)", "BigIntegerField()")]),
+    "generated-id": Mistake(
+        "repeated", [("models.py", "BigIntegerField(primary_key=True)", "BigIntegerField()"), RAISE_REFUSALS]
+    ),
     "clock": Mistake(
         "repeated", [add("models.py", "(blank=True)\n", "    at = models.DateTimeField(auto_now_add=True)\n")]
     ),
@@ -72,7 +78,7 @@ BILLING = {
     "omitted-person": Mistake(
         "erased", [add("rules.py", "Item(**fields)\n", '    if event == "subscribed" and not email:\n        return\n')]
     ),
-    "missing-lock": payment_with("write_locks=[]"),
+    "missing-lock": payment_with("write_locks=[]", RAISE_REFUSALS),
     "misspelt-lock": payment_with(
         'write_locks=[waltz.Lock("account" if item.reference == "m1" else "acount", item.account)]'
     ),
