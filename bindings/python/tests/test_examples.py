@@ -51,7 +51,8 @@ def payment_with(locks: str, *others: Edit) -> Mistake:
 
 def payment_in_partition_1(reference: str) -> list[Edit]:
     choice = f'submit_or_find(int(getattr(arguments[0], "reference", "") == "{reference}")'
-    return [("tests.py", "partitions = 1", "partitions = 2"), ("views.py", "submit_or_find(rules.PARTITION", choice)]
+    two_partitions = add("tests.py", "class BillingTests(WaltzTestCase):\n", "    partitions = 2\n")
+    return [two_partitions, ("views.py", "submit_or_find(rules.PARTITION", choice)]
 
 
 BILLING = {
