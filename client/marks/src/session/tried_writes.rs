@@ -84,8 +84,8 @@ impl<E> Session<E> {
     }
 }
 
-/// An ORM follows the foreign keys of a deleted row with statements of its own. Those are as harmless as the database's
-/// `ON DELETE CASCADE`.
+/// An ORM follows the foreign keys of a deleted row with statements of its own. Such statements are as harmless as the
+/// database's `ON DELETE CASCADE`.
 fn undeclared_table(owned: &OwnedTables, writes: &TriedWrites) -> Option<String> {
     if !owned.is_declared() {
         return None;
