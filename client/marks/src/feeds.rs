@@ -1,4 +1,4 @@
-//! What an instance remembers about the start of each feed. `session/feeds.rs` has the rules.
+//! The state of each partition's feed since it started. `session/feeds.rs` has the rules that use it.
 
 use std::collections::BTreeMap;
 

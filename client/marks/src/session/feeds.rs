@@ -1,11 +1,11 @@
-//! What holds for a partition since its feed has started, and decides which after-commit hooks may run.
+//! Starts and restarts feeds, and decides which after-commit hooks may run.
 //!
 //! A database can't show whether it has lost a transaction whose hooks have run. So hooks run only for a transaction that
 //! was committed after the feed had started. An instance that lags does not notice a failover by its marks, so a
 //! transaction also has to be committed after the instance has first seen the database's current server.
 //!
-//! Nor need a restore set the marks of a quiet log back. So a feed also restarts if the database no longer records the
-//! declared events.
+//! If the log has been idle, a restore of the database leaves the marks unchanged. So a feed also restarts if the database
+//! no longer records the declared events.
 
 use waltz_protocol::id::{PartitionId, TransactionId};
 
