@@ -23,15 +23,14 @@
     <native.libc/>
   </properties>
 
-  <!-- Tests and the example use these. The jar needs only the JDK. -->
+  <!-- The jar needs only the JDK, and Jackson for typed entities. Tests and the example use the others. -->
   <dependencies>
     <dependency>
-      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.14.4</version>
-      <scope>test</scope>
-    </dependency>
-    <!-- For the ticket example, which bindings/test builds beside this jar. -->
-    <dependency>
       <groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.21.7</version>
+      <optional>true</optional>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.14.4</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -158,6 +157,7 @@
             <sourceDirectory>../conformance/consumers/java/src</sourceDirectory>
             <sourceDirectory>../../tests/measure</sourceDirectory>
             <sourceDirectory>../../examples/inventory</sourceDirectory>
+            <sourceDirectory>../../examples/marketplace</sourceDirectory>
           </sourceDirectories>
         </configuration>
         <dependencies>

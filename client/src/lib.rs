@@ -159,7 +159,7 @@ pub mod errors {
 
     pub use crate::connection::applied::WaitError;
     #[cfg(feature = "json")]
-    pub use crate::entities::{DecideError, EntityError};
+    pub use crate::entities::{ChangeError, DecideError, EntityError};
     pub use crate::rebuild::RebuildError;
     pub use crate::values::context::EmptyCondition;
     pub use crate::values::decision_rules::NoLock;
@@ -184,7 +184,10 @@ pub use connection::standard_error;
 #[doc(hidden)]
 pub use entities::untyped_entities;
 #[cfg(feature = "json")]
-pub use entities::{Entities, Entity};
+pub use entities::{
+    Answer, Entities, Entity, EntityDecision, EntityRef, EntitySet, Evolution, Home, Request,
+    decode_change,
+};
 #[cfg(feature = "json")]
 #[doc(no_inline)]
 pub use errors::DecideError;
@@ -230,6 +233,8 @@ pub use values::transaction::Transaction;
 pub use values::{classify, planted, trial};
 #[doc(hidden)]
 pub use waltz_core_client::Treatment;
+#[doc(hidden)]
+pub use waltz_core_client::read_model::{SkippedChange, declaration as read_model_events};
 pub use waltz_core_client::{
     ClientConfig, DatabaseFact, EventKind, Events, FeedStart, Fingerprint, InDoubt, LogFork,
     Partitions, Resolution, Start, StoredFact, Token,

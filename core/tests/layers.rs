@@ -1,5 +1,5 @@
-//! Checks that no product crate has an import cycle between its top-level modules, and that the client's modules keep
-//! to their layers. Cargo does that between crates.
+//! Checks that no product crate has an import cycle between its top-level modules, that the files of entities have none
+//! either, and that the client's modules keep to their layers. Cargo does that between crates.
 
 #![expect(clippy::disallowed_methods, reason = "this test reads the sources")]
 
@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// For each top-level module, the other top-level modules that it names.
+/// For each module in a folder, the other modules in that folder that it names.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// The names of the folders that contain no product code, at any depth.
@@ -41,6 +41,18 @@ fn top_level_modules_form_no_cycle() {
 }
 
 #[test]
+fn the_files_of_entities_form_no_cycle() {
+    let mut folders =
+        Vec::from(["client/src/entities", "core/entities/src"].map(|it| repository().join(it)));
+    while let Some(folder) = folders.pop() {
+        let imports = imports_in(&folder);
+        assert!(imports.len() > 1, "the files of {folder:?} were not found");
+        assert_eq!(in_cycles(imports), Imports::new(), "files of {folder:?} import each other");
+        folders.extend(entries(&folder).into_iter().filter(|it| it.join("mod.rs").is_file()));
+    }
+}
+
+#[test]
 fn the_modules_of_the_client_import_only_from_lower_layers() {
     let imports = imports_in(&repository().join("client/src"));
     assert!(imports["workers"].contains("connection"), "imports were not found: {imports:?}");
@@ -58,7 +70,9 @@ fn imports_are_found_in_every_form() {
     let code =
         "use crate::{a::X, b::{self, Y}}; use super::super::c; use super::local; // crate::no
                 fn f() -> crate::d::Z { super::super::e() }";
-    assert_eq!(names_below_root(code, 2), ["a", "b", "c", "d", "e"]);
+    assert_eq!(names_below("crate::", code, 2), ["a", "b", "c", "d", "e"]);
+    let code = "use crate::folder::{a, b::X}; use super::c; use crate::no; use super::super::no;";
+    assert_eq!(names_below("crate::folder::", code, 1), ["a", "b", "c"]);
 }
 
 #[test]
@@ -113,11 +127,16 @@ fn in_cycles(mut imports: Imports) -> Imports {
     }
 }
 
+/// Returns the imports between the modules in a crate's `src`, or in a folder below it.
 fn imports_in(source: &Path) -> Imports {
-    // A name that the root re-exports counts as an import of its module.
+    let folders = source.iter().rev().map(|it| it.to_str().unwrap()).take_while(|it| *it != "src");
+    let root = folders.fold(String::new(), |path, folder| format!("{folder}::{path}"));
+    let root_file = source.join(if root.is_empty() { "lib.rs" } else { "mod.rs" });
+    let root = format!("crate::{root}");
+    // A name that the root imports or re-exports counts as an import of its module.
     let mut modules = BTreeMap::new();
-    for statement in read(&source.join("lib.rs")).split("pub use ").skip(1) {
-        let path = statement.split(';').next().unwrap().trim_start_matches("crate::");
+    for statement in without_comments(&read(&root_file)).split("use ").skip(1) {
+        let path = statement.split(';').next().unwrap().trim_start_matches(&root);
         let names: Vec<_> = path.split(|char| !is_in_name(char)).collect();
         let is_module = |name: &str| {
             source.join(name).join("mod.rs").is_file()
@@ -132,7 +151,7 @@ fn imports_in(source: &Path) -> Imports {
     let mut pending = entries(source);
     while let Some(path) = pending.pop() {
         let name = path.file_stem().unwrap().to_str().unwrap();
-        if name.ends_with("tests") || name == "lib" {
+        if name.ends_with("tests") || path == root_file {
             continue;
         }
         if path.is_dir() {
@@ -143,7 +162,7 @@ fn imports_in(source: &Path) -> Imports {
             let depth = within.iter().count() - usize::from(name == "mod");
             let code = read(&path);
             let code = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
-            let used = names_below_root(code, depth).into_iter();
+            let used = names_below(&root, code, depth).into_iter();
             let used = used.map(|name| modules.get(&name).cloned().unwrap_or(name));
             imports.entry(module.to_owned()).or_default().extend(used.filter(|to| to != module));
         }
@@ -151,14 +170,15 @@ fn imports_in(source: &Path) -> Imports {
     imports
 }
 
-/// Returns the first name of each path that starts at the crate's root, in a module `depth` levels below that root.
-fn names_below_root(code: &str, depth: usize) -> Vec<String> {
-    let code: String = code.lines().map(|line| line.split("//").next().unwrap()).collect();
-    let code = code.replace(&"super::".repeat(depth), "crate::");
+/// Returns the name that follows `root`, such as `crate::`, in each path of a module that is `depth` levels below `root`.
+fn names_below(root: &str, code: &str, depth: usize) -> Vec<String> {
+    let code = without_comments(code);
+    let upwards = "super::".repeat(depth);
+    let code = code.replace(&format!("{upwards}super::"), "").replace(&upwards, root);
     let mut names = Vec::new();
     let first_name =
         |path: &str| path.trim_start().chars().take_while(|char| is_in_name(*char)).collect();
-    for path in code.split("crate::").skip(1) {
+    for path in code.split(root).skip(1) {
         if !path.starts_with('{') {
             names.push(first_name(path));
             continue;
@@ -174,6 +194,10 @@ fn names_below_root(code: &str, depth: usize) -> Vec<String> {
         }
     }
     names
+}
+
+fn without_comments(code: &str) -> String {
+    code.lines().map(|line| line.split("//").next().unwrap()).collect()
 }
 
 fn is_in_name(char: char) -> bool {

@@ -8,7 +8,6 @@ use tempfile::TempDir;
 use waltz_databases::{Kind, Server};
 use waltz_test_node::TestNode;
 
-const ACCOUNTS: &str = env!("CARGO_BIN_EXE_accounts");
 const BANK: &str = env!("CARGO_BIN_EXE_bank");
 const ORDERS: &str = env!("CARGO_BIN_EXE_orders");
 const READ_MODEL: &str = env!("CARGO_BIN_EXE_read_model");
@@ -61,16 +60,6 @@ fn the_bank_conserves_money_and_both_services_agree() {
         }
     });
     assert_says(&instance(), &checks);
-}
-
-#[test]
-fn the_read_model_of_the_accounts_shows_each_decision() {
-    let node = TestNode::start(1);
-    let directory = TempDir::new().expect("a directory");
-    let book = |account, cents| run(ACCOUNTS, &node, directory.path(), &[account, cents]);
-    assert_eq!(book("ada", "100"), "ada 100\n");
-    assert_eq!(book("bob", "200"), "bob 200\nada 100\n");
-    assert_eq!(book("ada", "-101"), "too little money\nbob 200\nada 100\n");
 }
 
 #[test]

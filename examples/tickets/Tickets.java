@@ -14,6 +14,7 @@ import org.pcollections.TreePSet;
 import waltz.client.Changes;
 import waltz.client.Entities;
 import waltz.client.EntityType;
+import waltz.client.Home;
 import waltz.client.Serializer;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
@@ -181,8 +182,8 @@ public final class Tickets {
         }
 
         @Override
-        public String home(String key) {
-            return "bank";
+        public Home home() {
+            return Home.constant("bank");
         }
 
         @Override

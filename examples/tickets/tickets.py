@@ -84,14 +84,11 @@ class Show(waltz.Entity):
 
 class Account(waltz.Entity):
     kind = "account"
+    home = waltz.Home.constant("bank")
 
     def __init__(self) -> None:
         self.balance, self.is_open = 0, False
         self.payments: dict[int, str] = {}
-
-    @staticmethod
-    def home(key: str) -> str:
-        return "bank"
 
     def apply(self, change: Any) -> None:
         match change:

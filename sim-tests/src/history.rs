@@ -177,6 +177,13 @@ impl JournalHistory {
         state.disks.iter().filter_map(log).collect()
     }
 
+    /// The end of the longest log that any disk has of a partition.
+    pub(crate) fn longest(&self, partition: PartitionId) -> Mark {
+        let state = self.lock();
+        let logs = state.disks.values().filter_map(|history| history.logs.get(&partition));
+        logs.map(DiskLog::last).max().unwrap_or(Mark::NONE)
+    }
+
     /// The replica sets of a partition that are on their way to some disk.
     pub(crate) fn pending_sets(&self, partition: PartitionId) -> Vec<SetChange> {
         let state = self.lock();

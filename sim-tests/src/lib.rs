@@ -64,6 +64,7 @@ mod workloads;
 
 pub use archive::ArchiveUse;
 pub use calm::Calm;
+pub use entities::EntityCoverage;
 pub use operations::Doubts;
 pub use operator::is_one_of_two_voters;
 pub use plan::{FaultKind, Overrides, Plan, Shape, Size, Strength, listing};

@@ -4,6 +4,7 @@ use waltz_admin::planted::AdminBug;
 use waltz_archive::planted::ArchiveBug;
 use waltz_client::planted::ClientBug;
 use waltz_core::planted::{PlantedBug, core_bugs};
+use waltz_entities::planted::EntityBug;
 use waltz_kafka::planted::KafkaBug;
 use waltz_marks::planted::MarksBug;
 use waltz_workers::planted::WorkerBug;
@@ -19,6 +20,7 @@ pub fn all_bugs() -> Vec<PlantedBug> {
     [
         &core_bugs(),
         ClientBug::ALL,
+        EntityBug::ALL,
         WorkerBug::ALL,
         ArchiveBug::ALL,
         KafkaBug::ALL,

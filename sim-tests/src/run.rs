@@ -20,6 +20,7 @@ use crate::chaos::storm;
 use crate::checks::{self, Evidence, longest_logs};
 use crate::cluster::Cluster;
 use crate::disasters::Pace;
+use crate::entities::EntityCoverage;
 use crate::history::JournalHistory;
 use crate::operations::{Doubts, Operations};
 use crate::peaks::Peaks;
@@ -102,6 +103,8 @@ pub struct Summary {
     pub doubts: Doubts,
     /// What the archive was used for, if there was one.
     pub archive: ArchiveUse,
+    /// The rare events of a run on entities.
+    pub entities: Option<EntityCoverage>,
     /// Transactions that were trimmed.
     pub trimmed: u64,
     /// Times a process of the cluster began to run.
@@ -136,7 +139,8 @@ impl fmt::Display for Summary {
             f,
             "committed {committed}, operations {operations}, {doubts}, {archive}, trimmed {trimmed}, boots {boots}, \
              virtual {virtual_ms} ms, events {events}, trace {trace:016x}"
-        )
+        )?;
+        self.entities.iter().try_for_each(|coverage| write!(f, ", {coverage}"))
     }
 }
 
@@ -310,6 +314,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         || plan.request_names
         || plan.reused_names
     {
+        let mut entities = None;
         let (committed, mut violations) = match plan.copying {
             true => Box::pin(copying::perform(&stage)).await,
             false if plan.jobs => Box::pin(crate::jobs::perform(&stage)).await,
@@ -317,14 +322,20 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
             false if plan.request_names => Box::pin(crate::request_names::perform(&stage)).await,
             false if plan.reused_names => Box::pin(crate::reused_names::perform(&stage)).await,
             false if plan.kafka => Box::pin(crate::kafka::perform(&stage)).await,
-            false if plan.entities => Box::pin(crate::entities::perform(&stage)).await,
+            false if plan.entities => {
+                let (committed, coverage, violations) =
+                    Box::pin(crate::entities::perform(&stage, &history)).await;
+                entities = Some(coverage);
+                (committed, violations)
+            }
             false => Box::pin(crate::databases::perform(&stage)).await,
         };
         violations.extend(chaos.await.expect("the storm ends"));
         violations.extend(cluster.violations());
         violations.extend(history.violations());
         remains.recordings.gather().await;
-        return (Summary { committed, ..Summary::of(&world, cluster.boots()) }, violations);
+        let summary = Summary { committed, entities, ..Summary::of(&world, cluster.boots()) };
+        return (summary, violations);
     }
     let retains = plan.forgets() && !plan.trims() && !plan.archiving;
     if retains {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures_util::future::{Either, select};
 use tokio::sync::{mpsc, oneshot};
 use waltz_client::errors::{DatabaseWentBack, StaleSnapshot};
-use waltz_client::workers::FinalFailure;
+use waltz_client::workers::{FinalFailure, UnreadableChange};
 use waltz_client::{
     CallbackError, FeedStart, Fingerprint, Mark, NotYetKnown, RequestName, Start, StoredFact,
     TransactionBuilder,
@@ -85,6 +85,7 @@ pub(crate) fn take_error(arguments: &mut Arguments) -> Result<CallbackError, Fau
         Some("not_yet_known") => NotYetKnown::new(message).into(),
         Some("went_back") => DatabaseWentBack::new(message).into(),
         Some("final") => FinalFailure::new(Fault::of_application(message)).into(),
+        Some("unreadable") => UnreadableChange(Fault::of_application(message).into()).into(),
         Some("stale") => StaleSnapshot::new(message).into(),
         _ => Fault::of_application(message).into(),
     })

@@ -8,7 +8,8 @@ use waltz_client::errors::FeedError;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart, Fingerprint,
-    ImportStep, LogFork, Mark, PartitionId, Start, StoredFact, Transaction, TransactionId,
+    ImportStep, LogFork, Mark, PartitionId, SkippedChange, Start, StoredFact, Transaction,
+    TransactionId,
 };
 
 use crate::asking::{Answer, Asking};
@@ -151,6 +152,10 @@ impl ClientCallbacks for Callbacks {
 
     fn read_model_kinds(&self) -> Vec<String> {
         self.read_model_kinds.clone()
+    }
+
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
+        self.table.as_ref().map(|table| table.marks().changes_to_skip()).unwrap_or_default()
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

@@ -25,6 +25,7 @@ mod library;
 mod lock_texts;
 mod logging;
 mod marks;
+mod read_model;
 mod rebuild;
 mod recorder;
 mod running_jobs;

@@ -41,7 +41,8 @@ struct Worker {
     log: Log,
 }
 
-/// Takes the name, events, key, version, start, attempts, backoff, longest backoff, timeout, lease and concurrency.
+/// Takes the name, events, key, version, start, attempts, backoff, longest backoff, timeout, lease and concurrency,
+/// the kind of the subscribed entities, whether exhausted jobs are handed out, and whether the handlers read rows.
 /// Returns the worker and its timeout. It has to run on the client's thread.
 pub(crate) async fn open(
     client: Client,
@@ -74,6 +75,15 @@ pub(crate) async fn open(
         options = given.optional(|it| it.duration("a duration"))?.into_iter().fold(options, set);
     }
     let concurrency = given.number("the concurrency")?;
+    let kind = given.optional(|it| it.text("the kind"))?;
+    let changes = given.each("changes", |it| it.text("the name of a change"))?;
+    options = kind.into_iter().fold(options, |it, kind| it.changes_of_kind(kind, &changes));
+    if given.flag("whether exhausted jobs are handed out")? {
+        options = options.hand_out_exhausted();
+    }
+    if !given.flag("whether the handlers read rows")? {
+        options = options.reads_no_rows();
+    }
     let inner = client.worker(options).await?;
     let timeout = inner.timeout().as_micros() as u64;
     let runners = watch::Sender::new(0);
@@ -211,13 +221,17 @@ impl Target for Runner {
             let described = worker.inner.next().await.map(|job| {
                 let transaction = vec![job.transaction().clone()];
                 let key = job.key().map(String::from);
+                let exhaustion = job.exhaustion().map(|it| list![it.attempts, it.reason.clone()]);
+                let has_changes = job.has_changes();
                 list![
                     transaction,
                     job.mark(),
                     job.id(),
                     key,
                     job.attempt(),
-                    Arc::new(Job::new(job, &worker))
+                    Arc::new(Job::new(job, &worker)),
+                    exhaustion,
+                    has_changes
                 ]
             });
             Ok(described.into())
@@ -257,6 +271,24 @@ impl Job {
         Ok(self.listed.get_or_init(|| self.jobs.list(staging)).number)
     }
 
+    /// Takes the index and key of each subscribed change, and the index and stored name of each other one. Returns the
+    /// index and id of the change that this attempt is for, or nothing.
+    fn choose_change(&self, mut given: Arguments) -> Result<Value, Fault> {
+        let mut take_changes = || {
+            given.each("changes", |it| {
+                let mut change = it.pair("a change")?;
+                Ok((change.number("an index")?, change.text("a key or name")?))
+            })
+        };
+        let (subscribed, others) = (take_changes()?, take_changes()?);
+        let mut job = locked(&self.inner);
+        let job = job.as_mut().ok_or_else(has_ended)?;
+        Ok(job
+            .choose_change(&subscribed, &others)
+            .map(|index| list![index as u64, job.id()])
+            .into())
+    }
+
     fn while_running<T>(&self, work: impl FnOnce(&workers::Job) -> T) -> Result<T, Fault> {
         locked(&self.inner).as_ref().map(work).ok_or_else(has_ended)
     }
@@ -279,6 +311,7 @@ impl Target for Job {
                     return self.while_running(|job| job.once(name)).map(Call::answer);
                 }
                 "number" => return self.number().map(Call::answer),
+                "choose_change" => return self.choose_change(given).map(Call::answer),
                 "decision_timeout" => {
                     let timeout = self.while_running(workers::Job::decision_timeout)?;
                     return Ok(Call::answer(timeout.as_micros() as u64));

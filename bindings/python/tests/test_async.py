@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 
 import pytest
 
@@ -20,6 +21,35 @@ class Counter(waltz.Callbacks):
     async def apply(self, transaction):
         assert asyncio.current_task() is not None
         self.values.append(int(transaction.data))
+
+
+def test_a_backlog_is_applied_once_across_a_failure_and_lets_other_tasks_run(cluster):
+    failed, turns = [], set()
+
+    class Slow(Counter):
+        async def apply(self, transaction):
+            if transaction.id == 70 and not failed:
+                raise ValueError("not yet")
+            time.sleep(0.001)
+            await super().apply(transaction)
+
+        def failed(self, transaction, error):
+            failed.append(transaction.id)
+
+    async def main():
+        async with await waltz.connect_async(cluster) as writer:
+            await writer.append_group(0, [waltz.Draft(str(number)) for number in range(100)])
+        counter = Slow()
+        async with await waltz.connect_async(cluster, callbacks=counter, partitions=[0]) as client:
+            applied = asyncio.ensure_future(client.wait_applied(0, 99, timeout=60))
+            while not applied.done():
+                turns.add(len(counter.values))
+                await asyncio.sleep(0)
+            await applied
+        assert (counter.values, failed) == (list(range(100)), [70])
+        assert len(turns) > 20
+
+    asyncio.run(main())
 
 
 def test_coroutines_decide_and_apply(cluster):

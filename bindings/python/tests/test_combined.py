@@ -212,9 +212,11 @@ def test_the_job_of_an_entity_transaction_has_all_of_its_changes(client, account
 
 def test_a_transaction_that_says_it_is_not_a_change_does_not_block_its_entity(client, accounts):
     lock = waltz.Lock("account", "a")
-    id = client.append(0, "Dear Ada", event="mailed", tags=[lock], labels={"waltz-changes": "none"})
+    id = client.append(0, "Dear Ada", event="mailed", append_locks=[lock], labels={"waltz-changes": "none"})
     assert (accounts.decide("a", deposit), accounts.changes(client.fetch(0, id))) == (5, [])
-    client.append(0, "Dear Ada", event="mailed", tags=[lock])
+    client.append(0, "Dear Ada", event="mailed", append_locks=[lock], labels={"waltz-changes": "none"})
+    assert accounts.read("a").balance == 5
+    client.append(0, "Dear Ada", event="mailed", append_locks=[lock])
     with pytest.raises(waltz.Unreadable, match="waltz-changes=none"):
         accounts.read("a")
 

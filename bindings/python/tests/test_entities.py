@@ -1,6 +1,7 @@
 """Entities, with threads and with asyncio."""
 
 import asyncio
+import gc
 import threading
 import weakref
 from concurrent.futures import ThreadPoolExecutor
@@ -47,6 +48,10 @@ def transfer(giver, taker):
     return [[{"amount": -giver.balance}], [{"amount": giver.balance}]], giver.balance + taker.balance
 
 
+def append_change(client, key, data):
+    return client.append(0, data, append_locks=[waltz.Lock("account", key)], labels={"key.0": key})
+
+
 def test_threads_of_two_instances_decide_in_one_order(cluster, client):
     with waltz.connect(cluster) as other, ThreadPoolExecutor(8) as pool:
         instances = [client.entities(Account, 4), other.entities(Account, 4)]
@@ -73,7 +78,7 @@ def test_a_change_is_not_refused_because_of_one_that_is_never_committed(cluster,
 
     def fill_if_empty(account):
         if rival_changes:
-            client.append(0, rival_changes.pop(), append_locks=[waltz.Lock("account", "a")])
+            append_change(client, "a", rival_changes.pop())
         return [] if account.balance else [{"amount": 5}], None
 
     async def main() -> None:
@@ -124,7 +129,7 @@ def test_a_wrong_decision_appends_nothing(client):
 
 def test_an_unreadable_transaction_is_repaired(client):
     accounts = client.entities(Account, 1)
-    ids = [client.append(0, f'{{"amount":{it}}}', append_locks=[waltz.Lock("account", "a")]) for it in ("1", "NaN")]
+    ids = [append_change(client, "a", f'{{"amount":{it}}}') for it in ("1", "NaN")]
     with pytest.raises(waltz.Unreadable) as blocked:
         accounts.read("a")
     assert (blocked.value.partition, blocked.value.id) == (0, ids[1])
@@ -142,7 +147,7 @@ def test_loading_starts_at_a_snapshot(client):
 
 
 def test_evicted_states_and_forgotten_handles_are_freed(client, until):
-    alive, threads = weakref.WeakSet(), set(threading.enumerate())
+    alive = weakref.WeakSet()
 
     class Tracked(Account):
         def apply(self, change):
@@ -152,8 +157,11 @@ def test_evicted_states_and_forgotten_handles_are_freed(client, until):
     for key in "abcdefgh":
         accounts.decide(key, book(1))
     until(lambda: len(alive) == 2)
-    del accounts
-    until(lambda: not alive and set(threading.enumerate()) <= threads)
+    entity_type = weakref.ref(Tracked)
+    del accounts, Tracked
+    until(lambda: not alive)
+    until(lambda: gc.collect() is not None and entity_type() is None)
+    assert client.entities(Account, 1).read("a").balance == 1
 
 
 def test_closing_leaves_a_sent_decision_in_doubt(cluster, client, until):
@@ -224,7 +232,7 @@ def test_tasks_decide_in_call_order_and_can_be_cancelled(cluster):
             assert await asyncio.gather(blocking, *others) == [True, *range(1, 51)]
             assert await client.end_of(0) <= 2, "the decisions share transactions"
             assert await accounts.decide_together(["a", "b"], transfer) == 50
-            id = await client.append(0, "?", append_locks=[waltz.Lock("account", "b")])
+            id = await append_change(client, "b", "?")
             await accounts.repair("b", id, [], reason="not JSON")
             assert (await accounts.read("b")).balance == 50
 

@@ -21,8 +21,18 @@ suspended.flush()
 cluster.suspend_feeds()
 pending = suspended.append_nowait(0, "in flight")
 
+class Counter(waltz.Entity):
+    kind = "counter"
+    def apply(self, change): pass
+
+counters = client.entities(Counter, 1)
+counters.read("a")
+
 def misuse():
     calls = {
+        "entities": lambda: client.entities(Counter, 1),
+        "read": lambda: counters.read("a"),
+        "decide": lambda: client.decide([counters["a"]], lambda _: ([[1]], None)),
         "append": lambda: client.append(0, "inherited"),
         "append_nowait": lambda: client.append_nowait(0, "inherited"),
         "submit": lambda: client.submit(0, lambda decision: decision.append("inherited")),
@@ -44,10 +54,10 @@ def misuse():
     return accepted
 
 def release():
-    global cluster, client, suspended, lazy, feed, pending
+    global cluster, client, suspended, lazy, feed, pending, counters
     with cluster, client, suspended, feed:
         pass
-    del cluster, client, suspended, lazy, feed, pending
+    del cluster, client, suspended, lazy, feed, pending, counters
     gc.collect()
 """
 

@@ -66,6 +66,25 @@ assert gevent.wait(timeout=30)
     assert run_program(PATCH + IMPORTS + source) == ("", "")
 
 
+@pytest.mark.parametrize("setup", [PATCH + IMPORTS, IMPORTS + PATCH, IMPORTS], ids=["patched", "late", "unpatched"])
+def test_greenlets_open_handles_and_decide_at_once(run_program, setup):
+    source = """
+class Counter(waltz.Entity):
+    kind, total = "counter", 0
+    def apply(self, change): self.total += change
+
+def count():
+    counters = client.entities(Counter, 1)
+    return client.decide([counters["a"], counters["b"]], lambda a, b: ([[1], [1]], a.total + b.total))
+
+with waltz.connect(cluster) as client:
+    counting = [gevent.spawn(count) for _ in range(5)]
+    assert sorted(it.get() for it in counting) == [0, 2, 4, 6, 8]
+assert gevent.wait(timeout=30)
+"""
+    assert run_program(setup + source) == ("", "")
+
+
 def test_a_wait_that_is_interrupted_loses_nothing(run_program):
     source = """
 client = waltz.connect(cluster)

@@ -150,6 +150,8 @@ def test_a_row_that_its_entity_would_never_read_is_refused(client):
     for mistake in {"partition": (home + 1) % 4}, {"locks": [waltz.Lock("counter", 7)]}, {"locks": []}:
         with pytest.raises(ValueError, match='the counter entity "7" would never read it'):
             client.import_rows("counters", [dataclasses.replace(row, **mistake)])
+    with pytest.raises(ValueError, match=r"give it the label `key\.0` if it is a change"):
+        client.import_rows("counters", [dataclasses.replace(row, event="counted")])
     client.import_rows("counters", [row])
     client.import_rows("table", [dataclasses.replace(row, event="counted", locks=[waltz.Lock("counter", 7)])])
     client.import_rows("begun", [dataclasses.replace(row, locks=[])], strict=False)

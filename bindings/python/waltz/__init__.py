@@ -13,9 +13,10 @@ logger `waltz`.
 from . import testing as testing
 from ._clients.asynchronous import AsyncClient, AsyncFeed, connect_async
 from ._clients.blocking import Client, Feed, connect
-from ._clients.entities import AsyncEntities, Entities
+from ._clients.entities import AsyncEntities, Entities, EntityRef
 from ._clients.entity import Entity
 from ._clients.health import Health, PartitionHealth
+from ._clients.home import Home
 from ._clients.imports import ImportProgress, Row
 from ._clients.layouts import Layouts
 from ._clients.progress import RebuildProgress
@@ -50,15 +51,16 @@ from ._execution.attachments import Attachments
 from ._execution.callbacks import Callbacks
 from ._execution.decision import Decided, Decision
 from ._execution.draft import AppendedOnce, Draft, Repeated
-from ._execution.jobs import FailedJob, Job, Timer, message
+from ._execution.jobs import Exhaustion, FailedJob, Job, Timer, message
 from ._native import Pending, Transaction, __version__
 from ._sql.application import DatabaseOptions
 from ._sql.comparison import Comparison, Difference
 from ._sql.database import Database
 from ._sql.keys import SqlKeyStore
-from ._sql.read_model import ReadModel
+from ._sql.read_model import ChangeOrigin, ReadModel
 from ._sql.statements import Statements
 from ._sql.write_guard import bypass_log
+from ._support.evolution import Upcast, stored, upcast, upcast_untyped
 from ._support.process import PerProcess
 from ._values import END, NOTHING, History, Lock, Match, Position, Record, batch, partition_of, records
 
@@ -77,6 +79,7 @@ __all__ = [
     "Attachments",
     "BulkKeyStore",
     "Callbacks",
+    "ChangeOrigin",
     "Client",
     "Closed",
     "Comparison",
@@ -92,11 +95,14 @@ __all__ = [
     "Draft",
     "Entities",
     "Entity",
+    "EntityRef",
+    "Exhaustion",
     "FailedJob",
     "Feed",
     "FinalFailure",
     "Health",
     "History",
+    "Home",
     "ImportProgress",
     "InDoubt",
     "Job",
@@ -127,6 +133,7 @@ __all__ = [
     "Trimmed",
     "Unavailable",
     "Unreadable",
+    "Upcast",
     "Vault",
     "WaltzError",
     "Worker",
@@ -146,6 +153,9 @@ __all__ = [
     "rehearse_import_async",
     "replay",
     "replay_async",
+    "stored",
+    "upcast",
+    "upcast_untyped",
 ]
 
 _keep_released_modules([testing.Checks, *(globals()[name] for name in __all__)])

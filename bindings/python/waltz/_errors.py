@@ -98,7 +98,8 @@ class AppendsFailed(WaltzError):
 class FinalFailure(Exception):
     """Raise this in a job's handler or final decision if no retry can help.
 
-    The job is parked at once, and later jobs of its key wait for it.
+    The job's attempts are then used up. Unless the worker has `on_exhausted`, it is parked at once, and later jobs of
+    its key wait for it.
     """
 
 
@@ -161,18 +162,36 @@ def error_of(fault: list[Any]) -> Exception:
     return _CLASSES[kind](*details)
 
 
-def failure_of(error: BaseException) -> tuple[str, str]:
-    """What the native part is told of an exception of the application."""
+def is_unreadable(error: BaseException) -> bool:
+    """Whether an exception is `Unreadable`, or was raised `from` one."""
+    cause: BaseException | None = error
+    # The bound ends a cycle of causes.
+    for _ in range(20):
+        if cause is None or isinstance(cause, Unreadable):
+            break
+        cause = cause.__cause__
+    return isinstance(cause, Unreadable)
+
+
+def message_of(error: BaseException) -> str:
+    """Describes an exception of the application, even one whose `__str__` raises."""
     try:
         message = f"{type(error).__name__}: {error}"
     except BaseException as failure:
         message = f"{type(error).__name__}: <str() raised {type(failure).__name__}>"
     # Lone surrogates have no UTF-8 encoding.
-    message = message.encode(errors="replace").decode()
+    return message.encode(errors="replace").decode()
+
+
+def failure_of(error: BaseException) -> tuple[str, str]:
+    """What the native part is told of an exception of the application."""
+    message = message_of(error)
     if isinstance(error, NotYetKnown):
         return "not_yet_known", message
     if isinstance(error, FinalFailure):
         return "final", message
     if isinstance(error, StaleSnapshot):
         return "stale", message
+    if is_unreadable(error):
+        return "unreadable", message
     return "went_back" if isinstance(error, DatabaseWentBack) else "error", message

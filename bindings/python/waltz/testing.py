@@ -4,7 +4,10 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timezone
 from typing import Any, cast
 
+from ._clients.entities import E
+from ._clients.entity_type import EntityType
 from ._clients.in_process import InProcessCluster
+from ._errors import message_of
 from ._execution.decision import Decision
 from ._execution.draft import Draft
 from ._execution.jobs import Job
@@ -43,10 +46,22 @@ def decision(*, partition: int = 0, mark: int = NOTHING) -> Decision:
     return Decision(partition, mark, cast(Object, _Recorder()))
 
 
-def job(cause: Data | Transaction = b"", *, key: str | None = None, id: str = "test-job", attempt: int = 1) -> Job:
-    """Constructs a `Job`, to call a handler without a cluster. `cause` is the job's transaction, or just its data."""
+def job(
+    cause: Data | Transaction = b"",
+    *,
+    key: str | None = None,
+    id: str = "test-job",
+    attempt: int = 1,
+    change: object = None,
+) -> Job:
+    """Constructs a `Job`, to call a handler without a cluster. `cause` is the job's transaction, or just its data.
+
+    `change` is what `Job.change` returns.
+    """
     cause = cause if isinstance(cause, Transaction) else transaction(cause)
-    return Job([[cause], cause.id, id, key, attempt, _Recorder()])
+    constructed = Job([[cause], cause.id, id, key, attempt, _Recorder(), None, False])
+    constructed._changes = () if change is None else (change,)
+    return constructed
 
 
 def appended(decision: Decision) -> list[Draft]:
@@ -162,3 +177,21 @@ class TestCluster(InProcessCluster):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def replay_recorded(type: type[E], recording: str) -> dict[str, E]:
+    """Decodes and applies recorded changes without a cluster, and returns the states by key.
+
+    `recording` is the output of `waltz feed --all --data --json`. Raises `ValueError` if it has no change of the type,
+    or one that the type doesn't understand completely or can't apply.
+    """
+    entity_type = EntityType(type)
+    states: dict[str, Any] = {}
+    for place, key, data in library.ask("recorded_changes", entity_type.kind, recording):
+        if key not in states:
+            states[key] = entity_type.new()
+        try:
+            entity_type.change_in_place(states[key], "apply", entity_type.codec.decode(data, True))
+        except Exception as error:
+            raise ValueError(f"{place}: {message_of(error)}") from error
+    return states

@@ -153,6 +153,13 @@ pub enum DeclarationError {
          has been rolled back for good, add \"{0}:retired\" to the events of this one"
     )]
     NewerEvent(String),
+    /// The erasure is left to an instance whose read model handles erasures.
+    #[error(
+        "a release whose read model handles erasures has used this database, so the tables may have decrypted values, and \
+         this release can't erase them. If that release has been rolled back for good, give this one's read model a function \
+         for erasures"
+    )]
+    NewerErasures,
     /// The database lacks some transactions with this event.
     #[error(
         "the event {0:?} is declared, but the database has already passed such transactions without applying them. Rebuild \
@@ -220,7 +227,10 @@ const REPAIR: &str = "The partition is stopped. Remove the commit or rollback fr
 impl<E> Error<E> {
     /// Whether only a newer release of the application can apply the transaction.
     pub fn is_left_to_newer(&self) -> bool {
-        matches!(self, Self::Declaration(DeclarationError::NewerEvent(_)))
+        matches!(
+            self,
+            Self::Declaration(DeclarationError::NewerEvent(_) | DeclarationError::NewerErasures)
+        )
     }
 
     /// Whether the database is no longer in the state that the client knew. The client then has to

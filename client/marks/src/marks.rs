@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
+use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, Fingerprint, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
@@ -176,6 +177,11 @@ impl Marks {
         settings
             .map(|setting| setting.strip_suffix(CONFIRMED).unwrap_or(setting).to_owned())
             .collect()
+    }
+
+    /// The single changes that [`Self::skipping_transactions`] has named. The client leaves them out of a read model.
+    pub fn changes_to_skip(&self) -> Vec<SkippedChange> {
+        self.instance.transactions_to_skip.changes()
     }
 
     /// Whether another instance has applied the partition's latest batch.

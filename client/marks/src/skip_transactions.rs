@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::str::FromStr;
 
 use thiserror::Error;
+use waltz_core_client::read_model::SkippedChange;
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
 
 /// Its values count in addition to those in an application's own settings.
@@ -13,8 +14,8 @@ const VARIABLE: &str = "WALTZ_SKIP_TRANSACTIONS";
 
 /// The transactions that a database does not apply. Parse it from the values that stall reports show, separated by commas.
 ///
-/// A value is `PARTITION/ID@LOG_ID`, or `PARTITION/FIRST-LAST@LOG_ID` for an atomic group. Because of the log id, it
-/// means nothing in any other log.
+/// A value is `PARTITION/ID@LOG_ID`, or `PARTITION/FIRST-LAST@LOG_ID` for an atomic group. For a read model of
+/// entities, `PARTITION/ID/INDEX@LOG_ID` names a single change. Because of the log id, a value means nothing in any other log.
 ///
 /// ```
 /// use waltz_marks::SkipTransactions;
@@ -36,13 +37,15 @@ pub struct SkipTransactionsError {
     origin: &'static str,
 }
 
-/// Names one transaction, or one atomic group.
+/// Names one transaction, one atomic group, or one change of an entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SkipValue {
     pub(crate) partition: PartitionId,
     pub(crate) first: TransactionId,
     pub(crate) last: TransactionId,
     pub(crate) log: CreationId,
+    /// The index of the change in its transaction, if the value names only that.
+    pub(crate) change: Option<usize>,
 }
 
 /// What an instance knows about skips.
@@ -86,6 +89,11 @@ impl SkipTransactions {
         values.map(parse).collect::<Result<_, _>>().map(Self)
     }
 
+    /// The values that name single changes.
+    pub(crate) fn changes(&self) -> Vec<SkippedChange> {
+        self.0.iter().filter_map(SkipValue::as_change).collect()
+    }
+
     /// The values for a partition of any log whose first transaction is among the `ids`.
     pub(crate) fn beginning_in(&self, partition: PartitionId, ids: Range<u64>) -> Vec<SkipValue> {
         let is_among = |it: &&SkipValue| it.partition == partition && ids.contains(&it.first.0);
@@ -105,24 +113,34 @@ impl SkipValue {
     fn parse(text: &str) -> Option<Self> {
         let (partition, rest) = text.split_once('/')?;
         let (ids, log) = rest.split_once('@')?;
-        let (first, last) = ids.split_once('-').unwrap_or((ids, ids));
+        let ((first, last), change) = match ids.split_once('/') {
+            Some((id, index)) => ((id, id), Some(index.parse().ok()?)),
+            None => (ids.split_once('-').unwrap_or((ids, ids)), None),
+        };
         let value = Self {
             partition: PartitionId(partition.parse().ok()?),
             first: TransactionId(first.parse().ok()?),
             last: TransactionId(last.parse().ok()?),
             log: CreationId(u64::from_str_radix(log, 16).ok()?),
+            change,
         };
         // A log id that was not copied whole would otherwise pass for another log.
         (value.first <= value.last && log.len() == 16).then_some(value)
+    }
+
+    fn as_change(&self) -> Option<SkippedChange> {
+        let &Self { partition, first: id, log, change, .. } = self;
+        Some(SkippedChange { partition, id, index: change?, log })
     }
 }
 
 impl fmt::Display for SkipValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { partition: PartitionId(partition), first, last, log } = self;
-        match first == last {
-            true => write!(f, "{partition}/{first}@{log}"),
-            false => write!(f, "{partition}/{first}-{last}@{log}"),
+        let Self { partition: PartitionId(partition), first, last, log, .. } = self;
+        match self.as_change() {
+            Some(change) => change.fmt(f),
+            None if first == last => write!(f, "{partition}/{first}@{log}"),
+            None => write!(f, "{partition}/{first}-{last}@{log}"),
         }
     }
 }
@@ -143,9 +161,17 @@ mod tests {
     }
 
     #[test]
+    fn only_a_value_with_an_index_names_a_change() {
+        let change = "3/17/2@00000000000000c5";
+        let setting: SkipTransactions = format!("3/18@00000000000000c5,{change}").parse().unwrap();
+        assert_eq!(Vec::from_iter(setting.changes().iter().map(ToString::to_string)), [change]);
+    }
+
+    #[test]
     fn a_value_needs_a_partition_ascending_ids_and_a_whole_log_id() {
         let log = "9be1d04c77a2f618";
-        let ids = ["17", "0/", "0/9-8", "0/9-", "0/*"].map(|ids| format!("{ids}@{log}"));
+        let ids = ["17", "0/", "0/9-8", "0/9-", "0/*", "0/9/", "0/8-9/1"]
+            .map(|ids| format!("{ids}@{log}"));
         for text in ids.iter().map(String::as_str).chain(["0/17", "0/17@9be1d04c77a2f61"]) {
             let error = text.parse::<SkipTransactions>().expect_err(text);
             assert!(error.to_string().starts_with(&format!("{text:?} in ")), "{error}");

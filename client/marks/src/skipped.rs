@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use waltz_core_client::read_model::RESOLVED;
 use waltz_core_client::{Events, Treatment};
 use waltz_protocol::id::TransactionId;
 
@@ -57,10 +58,11 @@ fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool>
     flags
 }
 
-/// Whether a database has to apply a record with this event: an erasure, a repair, or a transaction that the client has
-/// rewritten for a read model, which must have exactly the changes that its entities have.
+/// Whether a database has to apply a record with this event: an erasure or a repair. In a read model, their events are
+/// [`RESOLVED`] with a suffix.
 fn is_mandatory(event: &str) -> bool {
-    matches!(event, "waltz-erased" | "waltz-repair") || event.starts_with("waltz-read-model")
+    matches!(event, "waltz-erased" | "waltz-repair")
+        || event.strip_prefix(RESOLVED).is_some_and(|suffix| !suffix.is_empty())
 }
 
 /// Converts *offsets*, which count all transactions of a batch, to the *indexes* in steps, which leave out the skipped.
@@ -76,6 +78,8 @@ pub struct Selection {
     /// The offsets that [`SkipTransactions`](crate::SkipTransactions) leaves out. Unlike the `skipped`, they have indexes,
     /// because the driver does not know them.
     pub(crate) named: Vec<Range<usize>>,
+    /// The offsets of the transactions of which that setting leaves out a single change.
+    pub(crate) with_skipped_change: Vec<usize>,
     /// The skipped transactions that another release might apply, each with its item of the declaration. A transaction
     /// that has to stall has none.
     passed: Vec<(usize, Option<String>)>,
@@ -179,6 +183,13 @@ impl Selection {
 
     pub(crate) fn has_named(&self, offsets: &Range<usize>) -> bool {
         self.named.iter().any(|unit| unit.start < offsets.end && offsets.start < unit.end)
+    }
+
+    /// The offsets among these at which an operator's skip has to be recorded.
+    pub(crate) fn skips_in(&self, offsets: Range<usize>) -> impl Iterator<Item = usize> {
+        let units = self.named.iter().map(|unit| unit.start);
+        let all = Vec::from_iter(units.chain(self.with_skipped_change.iter().copied()));
+        all.into_iter().filter(move |offset| offsets.contains(offset))
     }
 
     /// The index of the first transaction at or after `offset` that is not skipped.

@@ -15,7 +15,7 @@ use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, DatabaseFact, Events, FeedStart, Fingerprint,
-    ImportStep, LogFork, Mark, PartitionId, StoredFact, Transaction, TransactionId,
+    ImportStep, LogFork, Mark, PartitionId, SkippedChange, StoredFact, Transaction, TransactionId,
 };
 use waltz_marks::{Applied, Content, Dialect, Marks, Operation, Options, Position, SkipError};
 
@@ -51,9 +51,12 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
     pub fn with_options(pool: Pool<DB>, application: A, options: SqlOptions) -> Self {
         let skips = options.skip_transactions.clone().with_environment();
         let events = application.events();
-        let trials = options.trial_settings(&events, !application.read_model_kinds().is_empty());
+        let is_read_model = !application.read_model_kinds().is_empty();
+        let trials = options.trial_settings(&events, is_read_model);
         let mut marks = Marks::new(Options {
             table: options.table.clone(),
+            // The service of a read model starts while the database is down, so it can't wait for `migrate`.
+            create_table: is_read_model,
             explicit_begin: true,
             apply_together: true,
             abort_on_error: true,
@@ -99,7 +102,7 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> SqlCallbacks<DB, A> {
 
     /// Creates the marks table if it is missing, or adds the column `log_id` to a table that 0.1.0 (01b2313) created,
     /// without disturbing running instances. Call it before connecting the client. Several instances may call it
-    /// concurrently.
+    /// concurrently. A read model does this by itself, once its database is available.
     ///
     /// # Errors
     /// When the database is unavailable for longer than [`SqlOptions::patience`], the user may not create tables, a
@@ -308,6 +311,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     fn read_model_kinds(&self) -> Vec<String> {
         self.shared.application.read_model_kinds()
+    }
+
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
+        self.shared.marks.changes_to_skip()
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

@@ -220,7 +220,7 @@ pub use keys::{KeyDatabase, SqlKeyStore};
 pub use options::SqlOptions;
 pub use query::ReadQuery;
 #[cfg(feature = "entities")]
-pub use read_model::{ApplyChange, ReadModel};
+pub use read_model::{ApplyChange, ApplyErasure, ApplyWithOrigin, ChangeOrigin, ReadModel};
 pub use reader::Reader;
 pub use sqlx;
 pub use waltz_client::Events;

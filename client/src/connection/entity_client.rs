@@ -4,6 +4,8 @@
 //! not wait for their read model: it is slower, and a change that stalls it can only be repaired through them. So they
 //! read and append through a companion, which starts at its first use, mounts the same partitions and closes with its
 //! owner.
+//!
+//! A client that does not mount partition 0 gets another companion, which appends layouts and places there.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -20,6 +22,7 @@ struct State {
     #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities start it"))]
     partitions: Option<Partitions>,
     companion: Option<Client>,
+    first_partition: Option<Client>,
 }
 
 impl EntityClient {
@@ -35,7 +38,11 @@ impl EntityClient {
     }
 
     pub(crate) fn close(&self) {
-        if let Some(companion) = self.state().companion.clone() {
+        let companions = {
+            let state = self.state();
+            [state.companion.clone(), state.first_partition.clone()]
+        };
+        for companion in companions.into_iter().flatten() {
             drop(companion.close());
         }
     }
@@ -48,9 +55,18 @@ impl Client {
         if self.shared.read_model_kinds().is_empty() {
             return self.clone();
         }
-        let State { partitions, companion } = &mut *self.shared.entity_client.state();
+        let State { partitions, companion, .. } = &mut *self.shared.entity_client.state();
         let id = waltz_protocol::id::ClientId(!self.id.0);
         let scope = super::driver::CompanionScope::Entities(partitions.clone());
         companion.get_or_insert_with(|| self.companion(id, scope)).clone()
+    }
+
+    /// Returns a client that mounts only partition 0.
+    pub(crate) fn for_first_partition(&self) -> Self {
+        let id = waltz_protocol::id::ClientId(!self.id.0 ^ 1);
+        let partitions = Partitions::from_iter([waltz_protocol::id::PartitionId(0)]);
+        let scope = super::driver::CompanionScope::Entities(Some(partitions));
+        let mut state = self.shared.entity_client.state();
+        state.first_partition.get_or_insert_with(|| self.companion(id, scope)).clone()
     }
 }

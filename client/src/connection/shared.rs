@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
 use tokio::sync::{Notify, watch};
+use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{ClientMachine, Events};
 use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
 
@@ -34,6 +35,8 @@ pub(crate) struct Shared {
     pub(crate) has_trials: AtomicBool,
     /// The kinds of entities of which the callbacks are a read model. It is set before the driver starts.
     pub(crate) read_model_kinds: OnceLock<Vec<String>>,
+    /// The changes that the read model leaves out. It is set before the driver starts.
+    pub(crate) changes_to_skip: OnceLock<Vec<SkippedChange>>,
     /// The declaration of the callbacks, if they are a database integration. It is set before the driver starts.
     pub(crate) events: OnceLock<Events>,
     pub(crate) database_hold: DatabaseHold,
@@ -76,6 +79,7 @@ impl Shared {
             spent: AtomicBool::new(false),
             has_trials: AtomicBool::new(false),
             read_model_kinds: OnceLock::new(),
+            changes_to_skip: OnceLock::new(),
             events: OnceLock::new(),
             database_hold: DatabaseHold::default(),
             entity_client: EntityClient::default(),

@@ -161,7 +161,7 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         Count::RefusedSnapshots,
         counts(
             "waltz_client_refused_snapshots_total",
-            "Snapshots of entities that were not written, because they would not restore the same state; a warning names the field",
+            "Snapshots of entities that were not written, because they would not restore the same state or the log refused them; a warning says why",
         ),
     ),
 ];

@@ -6,7 +6,9 @@
 #![cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities watch"))]
 
 use std::collections::{BTreeMap, HashMap};
+use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Poll, Waker};
 
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
@@ -57,6 +59,8 @@ struct Inbox {
     /// This client's transactions are not buffered, because the watch's owner already knows them.
     client: ClientId,
     changed: Changed,
+    /// Waits in [`Watch::changed`].
+    waker: Option<Waker>,
 }
 
 #[derive(Debug, Default)]
@@ -92,6 +96,15 @@ impl Watches {
             place.beginnings += 1;
             place.applied = Some(mark);
         });
+        self.wake_all();
+    }
+
+    fn wake_all(&self) {
+        // The order of the map must not decide the order of the wake-ups.
+        let waiting = |inbox: &mut Inbox| Some((inbox.watch, inbox.waker.take()?));
+        let wakers =
+            BTreeMap::from_iter(self.state().inboxes.values_mut().flatten().filter_map(waiting));
+        wakers.into_values().for_each(Waker::wake);
     }
 
     /// The database lacks transactions that were applied. That lasts until the feed begins again or an apply succeeds.
@@ -116,6 +129,7 @@ impl Watches {
     /// Records that the partition's feed has ended.
     pub(crate) fn detached(&self, partition: PartitionId) {
         self.shift(partition, |place| place.applied = None);
+        self.wake_all();
     }
 
     /// Records the id of the log that the feed follows, if it is known.
@@ -132,9 +146,11 @@ impl Watches {
         place.applied = Some(last.last());
         place.is_behind = false;
         let watched = if inboxes.is_empty() { &[] } else { runs };
+        let mut wakers = Vec::new();
         for record in watched.iter().flat_map(Run::records) {
             for (_, lock) in record.locks().filter(|(kind, _)| kind.changes()) {
                 for inbox in inboxes.get_mut(&(partition, lock)).into_iter().flatten() {
+                    wakers.extend(inbox.waker.take());
                     let bytes = *kept_bytes + record.plain_bytes();
                     let is_foreign = record.req_id().client != inbox.client;
                     if is_foreign && has_data && bytes <= KEPT_BYTES {
@@ -148,6 +164,7 @@ impl Watches {
             }
         }
         drop(state);
+        wakers.into_iter().for_each(Waker::wake);
         self.moved.notify_waiters();
     }
 
@@ -202,12 +219,43 @@ impl Watch {
         state.numbered += 1;
         let number = state.numbered;
         let inboxes = state.inboxes.entry(name).or_insert_with(|| Vec::with_capacity(1));
-        inboxes.push(Inbox { watch: number, client: client.id(), changed: Changed::default() });
+        inboxes.push(Inbox {
+            watch: number,
+            client: client.id(),
+            changed: Changed::default(),
+            waker: None,
+        });
         drop(state);
         if number == 1 {
             client.need_records();
         }
         Self { watches, name, number }
+    }
+
+    /// Waits until the watch has a change, or may miss one: the feed has ended, or begun more often than `beginnings`.
+    pub(crate) async fn changed(&self, beginnings: u64) {
+        poll_fn(|cx| {
+            let State { places, inboxes, .. } = &mut *self.watches.state();
+            let mut of_lock = inboxes.get_mut(&self.name).into_iter().flatten();
+            let inbox =
+                of_lock.find(|inbox| inbox.watch == self.number).expect("a watch has an inbox");
+            let place = places.get(&self.name.0).copied().unwrap_or_default();
+            let may_miss = place.applied.is_none() || place.beginnings != beginnings;
+            if may_miss || inbox.changed.missed > Mark::NONE || !inbox.changed.kept.is_empty() {
+                return Poll::Ready(());
+            }
+            inbox.waker = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await
+    }
+
+    /// The mark of the newest change that has not been taken.
+    pub(crate) fn newest(&self) -> Mark {
+        let state = self.watches.state();
+        let inbox = state.inboxes[&self.name].iter().find(|inbox| inbox.watch == self.number);
+        let Changed { missed, kept } = &inbox.expect("a watch has an inbox").changed;
+        kept.last().map_or(*missed, |last| last.id().mark())
     }
 }
 

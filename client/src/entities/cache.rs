@@ -1,40 +1,45 @@
 //! The cache of entity states. Eviction is FIFO with a second chance for entities that were used again.
 
 use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OwnedMutexGuard;
 
 use super::known::Known;
-use super::model::Model;
-use super::queue::Queue;
+use crate::connection::client::Client;
 
 /// The place of an entity; empty until it is read, and after whatever went wrong with it.
-type EntitySlot<M> = Arc<tokio::sync::Mutex<Option<Known<M>>>>;
+type EntitySlot = Arc<tokio::sync::Mutex<Option<Known>>>;
 
 /// Exclusive access to an entity's slot.
-pub(super) type Taken<M> = OwnedMutexGuard<Option<Known<M>>>;
+pub(super) type Taken = OwnedMutexGuard<Option<Known>>;
 
-struct State<M: Model> {
+struct State {
     /// Each with whether it was used since it came or had its chance.
-    slots: HashMap<String, (EntitySlot<M>, bool)>,
+    slots: HashMap<String, (EntitySlot, bool)>,
     order: VecDeque<String>,
 }
 
-pub(super) struct Cache<M: Model> {
+/// Numbers the caches of one client.
+#[derive(Default)]
+struct Caches(AtomicU64);
+
+pub(super) struct Cache {
     capacity: usize,
-    state: Mutex<State<M>>,
-    /// The decisions that wait for these entities.
-    pub(super) queue: Arc<Queue<M>>,
+    /// Tells the caches of a client apart.
+    pub(super) number: u64,
+    state: Mutex<State>,
 }
 
-impl<M: Model> Cache<M> {
-    pub(super) fn new(capacity: usize) -> Self {
+impl Cache {
+    pub(super) fn new(client: &Client, capacity: usize) -> Self {
+        let number = client.shared.extensions.get::<Caches>().0.fetch_add(1, Ordering::Relaxed);
         let state = State { slots: HashMap::new(), order: VecDeque::new() };
-        Self { capacity, state: Mutex::new(state), queue: Arc::new(Queue::new()) }
+        Self { capacity, number, state: Mutex::new(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State<M>> {
+    fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -44,12 +49,12 @@ impl<M: Model> Cache<M> {
     }
 
     /// Waits for exclusive access to an entity.
-    pub(super) async fn take_slot(&self, key: &str) -> Taken<M> {
+    pub(super) async fn take_slot(&self, key: &str) -> Taken {
         self.slot(key).lock_owned().await
     }
 
     /// Returns an entity's slot. Creating a slot in a full cache evicts another.
-    fn slot(&self, key: &str) -> EntitySlot<M> {
+    fn slot(&self, key: &str) -> EntitySlot {
         let State { slots, order } = &mut *self.state();
         if let Some((slot, is_used)) = slots.get_mut(key) {
             *is_used = true;

@@ -17,14 +17,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use waltz_protocol::id::{PartitionId, TransactionId};
-use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
-use super::EntityError;
-use super::cursor::{Advance, Cursor};
-use super::engine::Engine;
+use super::error::EntityError;
 use super::format;
-use super::model::{Model, Place};
+use super::model::{Model, Place, State};
+use super::replay::WholeHistory;
+use super::store::Store;
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
 use crate::values::partitioning::partition_of;
@@ -61,12 +60,12 @@ impl<E: Into<EntityError>> From<E> for Stop {
     }
 }
 
-impl<M: Model> Engine<M> {
+impl Store {
     /// Checks the entities that the log's decisions have changed, and those in the cache. Returns their number.
     ///
     /// # Errors
     /// [`EntityError::Mistake`] for the first mistake, and any other error if the check can't run.
-    pub async fn check(&self) -> Result<usize, EntityError> {
+    pub(super) async fn check(&self) -> Result<usize, EntityError> {
         let keys = self.keys_to_check().await?;
         for key in &keys {
             match self.check_entity(key).await {
@@ -75,7 +74,7 @@ impl<M: Model> Engine<M> {
                 Err(Stop::Failed(EntityError::Read(FeedError::Trimmed { .. }))) => {}
                 Err(Stop::Failed(error)) => return Err(error),
                 Err(Stop::Mistake(finding)) => {
-                    let kind = self.model.kind().to_owned();
+                    let kind = self.kind.text.to_string();
                     return Err(EntityError::Mistake { kind, key: key.clone(), finding });
                 }
             }
@@ -84,12 +83,14 @@ impl<M: Model> Engine<M> {
     }
 
     async fn keys_to_check(&self) -> Result<BTreeSet<String>, EntityError> {
-        let kind = self.model.kind();
+        let kind = &*self.kind.text;
         let query = Query::new().event(kind);
         let mut keys = BTreeSet::from_iter(self.cache.keys());
-        for partition in (0..self.partitions.min(self.owner.partitions())).map(PartitionId) {
+        for partition in
+            (0..self.kind.partitions.min(self.kind.owner.partitions())).map(PartitionId)
+        {
             let history =
-                self.owner.retained_history(partition, &query, HistoryOptions::new()).await?;
+                self.kind.owner.retained_history(partition, &query, HistoryOptions::new()).await?;
             let changed =
                 history.transactions.iter().flat_map(|one| format::changed_keys(kind, one));
             keys.extend(changed.map(str::to_owned));
@@ -98,22 +99,18 @@ impl<M: Model> Engine<M> {
     }
 
     async fn check_entity(&self, key: &str) -> Result<(), Stop> {
-        let name = self.name(key);
-        let partition = partition_of(self.model.home(key).await?, self.partitions);
-        if partition.0 >= self.owner.partitions() {
+        let partition = partition_of(self.kind.model.home(key).await?, self.kind.partitions);
+        if partition.0 >= self.kind.owner.partitions() {
             return Ok(());
         }
         // The entity's decisions wait meanwhile, so the cached state is no newer than the history.
         let slot = self.cache.take_slot(key).await;
-        let history = self.owner.history(partition, &Query::new().lock(name.lock())).await?;
-        let mut cursor = Cursor::default();
-        cursor.restart(name, &history.transactions);
-        let Advance { changes, origins, .. } =
-            cursor.advance(name, &history.transactions, self.has_read_model, Planted::NONE);
+        let WholeHistory { log, cursor, changes, origins } =
+            WholeHistory::read(&self.kind.owner, &self.kind, partition, key).await?;
         let cached = slot.as_ref().filter(|known| {
-            known.cursor.log == Some(history.log) && cursor.accepts_snapshot(known.cursor.mark)
+            known.cursor.log == Some(log) && cursor.accepts_snapshot(known.cursor.mark)
         });
-        let mut replay = Replay::new(&self.model, self.snapshots.is_some()).await?;
+        let mut replay = Replay::new(&*self.kind.model, self.snapshots.is_some()).await?;
         let cached_changes =
             cached.map_or(0, |known| origins.partition_point(|id| known.cursor.mark.includes(*id)));
         let mut start = 0;
@@ -149,22 +146,22 @@ fn name_step(origins: &[TransactionId]) -> String {
 type Contents = Vec<(String, String)>;
 
 /// Several states of one entity, which have to stay equal.
-struct Replay<'a, M: Model> {
-    model: &'a M,
+struct Replay<'a> {
+    model: &'a dyn Model,
     /// It is copied before each step, as for a decision.
-    state: M::State,
+    state: State,
     /// It is changed in place, as when an entity is loaded.
-    twin: M::State,
+    twin: State,
     /// It gets no change.
-    bystander: M::State,
+    bystander: State,
     initial_contents: Contents,
     has_snapshots: bool,
     /// The result of restoring the latest snapshot of `state`.
-    restored: Option<M::State>,
+    restored: Option<State>,
 }
 
-impl<'a, M: Model> Replay<'a, M> {
-    async fn new(model: &'a M, has_snapshots: bool) -> Result<Self, Stop> {
+impl<'a> Replay<'a> {
+    async fn new(model: &'a dyn Model, has_snapshots: bool) -> Result<Self, Stop> {
         let bystander = model.initial().await?;
         Ok(Self {
             model,
@@ -183,13 +180,13 @@ impl<'a, M: Model> Replay<'a, M> {
         let mut next = model.copy(&self.state).await?;
         self.expect_same(&next, "a copy differs from its original", COPY_DIFFERS).await?;
 
-        if model.apply(Some(&mut next), changes).await?.is_some() {
+        if model.apply(Some(&mut next), changes, None, false).await?.is_some() {
             return Err(Stop::Blocked);
         }
         let finding = "changing a copy has also changed its original";
         self.expect_unchanged(&self.state, &before, finding, COPIES_SHARE).await?;
 
-        if let Some(rejected) = model.apply(Some(&mut self.twin), changes).await? {
+        if let Some(rejected) = model.apply(Some(&mut self.twin), changes, None, false).await? {
             return Err(mistake(
                 "`apply` has failed in one of two replays",
                 rejected.reason,
@@ -213,7 +210,7 @@ impl<'a, M: Model> Replay<'a, M> {
     async fn try_snapshot(&mut self, changes: &[Bytes]) -> Result<(), Stop> {
         let model = self.model;
         if let Some(mut restored) = self.restored.take() {
-            if let Some(rejected) = model.apply(Some(&mut restored), changes).await? {
+            if let Some(rejected) = model.apply(Some(&mut restored), changes, None, false).await? {
                 return Err(mistake(
                     "`apply` fails after a snapshot",
                     rejected.reason,
@@ -239,7 +236,7 @@ impl<'a, M: Model> Replay<'a, M> {
         Ok(())
     }
 
-    async fn expect_same(&self, other: &M::State, finding: &str, advice: &str) -> Result<(), Stop> {
+    async fn expect_same(&self, other: &State, finding: &str, advice: &str) -> Result<(), Stop> {
         match self.model.compare(&self.state, other).await? {
             Some(difference) if difference.is_certain => Err(mistake(finding, difference, advice)),
             _ => Ok(()),
@@ -248,7 +245,7 @@ impl<'a, M: Model> Replay<'a, M> {
 
     async fn expect_unchanged(
         &self,
-        state: &M::State,
+        state: &State,
         before: &Contents,
         finding: &str,
         advice: &str,

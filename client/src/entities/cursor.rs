@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use waltz_protocol::id::{CreationId, Mark, TransactionId};
+use waltz_entities::{Claim, Claims};
+use waltz_protocol::id::{ClientId, CreationId, Mark, TransactionId};
 use waltz_protocol::planted::Planted;
 
-use super::format::{self, Entry, Name};
+use super::format::{self, Entry, Mention, Name, Rule};
 use crate::connection::watches::FeedPlace;
 use crate::reading::history::HistoryOptions;
 use crate::values::planted::ClientBug;
@@ -24,14 +25,13 @@ pub(super) struct Cursor {
     pub(super) mark: Mark,
     /// The last transaction that changed the entity's lock.
     pub(super) changed_at: Mark,
-    /// Whether that transaction was another instance's claim.
-    pub(super) is_claimed: bool,
+    pub(super) claims: Claims,
     /// The log that was read.
     pub(super) log: Option<CreationId>,
     /// The beginning of the feed that has seen all changes after the mark; none if one was missed.
     fed_since: Option<u64>,
-    /// The changes that replace those of repaired transactions.
-    repairs: BTreeMap<TransactionId, Vec<Bytes>>,
+    /// For each repaired transaction, its repair and the changes that replace its own.
+    repairs: BTreeMap<TransactionId, (TransactionId, Vec<Bytes>)>,
     /// The newest repair in `repairs`.
     repaired_at: Mark,
     /// The cost of reading the changes since the last snapshot.
@@ -81,6 +81,7 @@ impl Cursor {
         &mut self,
         name: Name<'_>,
         transactions: &[Transaction],
+        rule: Rule,
         has_read_model: bool,
         planted: Planted,
     ) -> Advance {
@@ -90,11 +91,17 @@ impl Cursor {
             if self.mark.includes(id) {
                 continue;
             }
-            let entry = name.entry(transaction, planted);
-            let is_claim = entry == Ok(Entry::Claim);
+            let entry = match rule.mention(name, transaction) {
+                Some(Mention::Tag) if !planted.has(ClientBug::EntityAppliesTag) => {
+                    Ok(Entry::Changes(Vec::new()))
+                }
+                Some(Mention::Lock) => Err(format::UNDECLARED.to_owned()),
+                _ => name.entry(transaction, planted),
+            };
+            let lease = if let Ok(Entry::Claim(lease)) = entry { Some(lease) } else { None };
             let is_unnamed = || !format::named_keys(name.kind, transaction).contains(&name.key);
             match (self.repairs.get(&id), entry) {
-                (Some(changes), _) => advance.changes.extend_from_slice(changes),
+                (Some((_, changes)), _) => advance.changes.extend_from_slice(changes),
                 (_, Ok(Entry::Changes(own)))
                     if has_read_model && !own.is_empty() && is_unnamed() =>
                 {
@@ -112,17 +119,34 @@ impl Cursor {
                     advance.obstacle = Some((id, format!("it repairs transaction {replaced}")));
                     break;
                 }
-                (_, Ok(Entry::Repair(..) | Entry::Claim)) => {}
+                (_, Ok(Entry::Repair(..) | Entry::Claim(_))) => {}
                 (_, Err(reason)) => {
                     advance.obstacle = Some((id, reason));
                     break;
                 }
             }
+            let client = transaction.req_id().client;
+            match lease {
+                Some(lease) => self.claims.on_claim(Claim { id, client, lease }),
+                None => self
+                    .claims
+                    .on_transaction(client, advance.changes.len() > advance.origins.len()),
+            }
             advance.origins.resize(advance.changes.len(), id);
             self.changed(id.mark(), transaction.fed_bytes());
-            self.is_claimed = is_claim;
         }
         advance
+    }
+
+    /// Like [`Self::advance`] over a single transaction, for a reader that takes transactions in any order.
+    pub(super) fn examine(
+        &mut self,
+        name: Name<'_>,
+        transaction: &Transaction,
+        rule: Rule,
+    ) -> Advance {
+        self.mark = Mark::NONE;
+        self.advance(name, std::slice::from_ref(transaction), rule, false, Planted::NONE)
     }
 
     /// Takes all repairs of the entity after an obstacle. If one is new, the cursor returns to the log's beginning and
@@ -131,13 +155,18 @@ impl Cursor {
         let mut restarted = Self { log: self.log, ..Self::default() };
         for repair in repairs {
             if let Ok(Entry::Repair(replaced, changes)) = name.entry(repair, Planted::NONE) {
-                restarted.repairs.insert(replaced, changes);
+                restarted.repairs.insert(replaced, (repair.id(), changes));
                 restarted.repaired_at = repair.id().mark();
             }
         }
         let is_new = restarted.repaired_at > self.repaired_at;
         *self = restarted;
         is_new
+    }
+
+    /// The transaction that holds the changes which count for transaction `id`: its repair, or else itself.
+    pub(super) fn source_of(&self, id: TransactionId) -> TransactionId {
+        self.repairs.get(&id).map_or(id, |(repair, _)| *repair)
     }
 
     /// Whether a snapshot of the state at a mark includes all known repairs.
@@ -149,8 +178,13 @@ impl Cursor {
     pub(super) fn changed(&mut self, mark: Mark, bytes: usize) {
         self.mark = mark;
         self.changed_at = mark;
-        self.is_claimed = false;
         self.cost += bytes + TRANSACTION_COST;
+    }
+
+    /// Notes that the state includes a decision of this client, whose transaction has so many bytes of changes.
+    pub(super) fn committed(&mut self, id: TransactionId, client: ClientId, bytes: usize) {
+        self.changed(id.mark(), bytes);
+        self.claims.on_transaction(client, true);
     }
 
     /// Returns whether a snapshot should be written now, and if so counts it as written.

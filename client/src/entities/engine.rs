@@ -1,149 +1,256 @@
 //! `Engine`, the entities of one type for any `Model`. The Rust API, the bindings and the simulator all use it.
 
-use std::pin::pin;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::oneshot;
+use waltz_entities::{Answer, Earlier, Entity};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
-use waltz_protocol::time::Time;
-use waltz_protocol::wire::AppendRefusal;
 
 use super::cache::Cache;
-use super::deadline::{Deadline, within};
-use super::format::{self, Entry, Name};
-use super::model::{Model, try_out};
-use super::queue::Job;
-use super::registration::Registration;
-use super::snapshots::Snapshots;
+use super::driver::{Call, Driver};
+use super::error::EntityError;
+use super::format;
+use super::kind::Kind;
+use super::model::{Decision, Model, check_json};
+use super::read_model::needs_repair;
+use super::registration::read_rule;
+use super::request::Request;
+use super::snapshots::{Scope, Snapshots};
 use super::staging::Staging;
-use super::{EntityError, round};
+use super::store::Store;
+use super::subject::Member;
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, FeedError, RefusedAppend};
 use crate::values::partitioning::partition_of;
-use crate::values::planted::ClientBug;
-use crate::values::transaction::Transaction;
 
 /// How many entities stay in memory by default.
 const CAPACITY: usize = 100_000;
-/// How long another instance's claim is respected, and a busy server left alone.
-pub(super) const BACKOFF: Duration = Duration::from_millis(20);
-/// How long a caller whose timeout has passed waits for the result of its append, which has the same deadline.
-const RESULT_DELAY: Duration = Duration::from_millis(100);
 
 /// Loads, caches and changes the entities of one type. Clones share the cache.
 #[derive(Clone)]
-pub struct Engine<M: Model> {
-    /// The application's client.
-    pub(super) owner: Client,
-    /// The client that reads and appends: the owner, or its companion if the owner has a read model. A companion
-    /// may not know the cluster yet, so only rounds search through it, which wait for its feed first.
-    pub(super) client: Client,
-    pub(super) model: M,
-    pub(super) partitions: u32,
-    pub(super) planted: Planted,
-    /// `None` for entities that get no layout record and no retention hold.
-    pub(super) registration: Option<Arc<Registration>>,
-    pub(super) snapshots: Option<Arc<Snapshots>>,
-    /// Whether the owner's read model gets the changes of this type.
-    pub(super) has_read_model: bool,
-    pub(super) cache: Arc<Cache<M>>,
-    /// The cache for the decisions of jobs, if there is a companion. A job commits them through the owner, so their
-    /// marks have to come from the owner's feed.
-    cache_of_jobs: Option<Arc<Cache<M>>>,
-    timeout: Option<Duration>,
+pub struct Engine(Arc<Store>);
+
+/// One entity.
+#[derive(Clone, Copy)]
+pub struct Target<'a> {
+    /// Its type.
+    pub engine: &'a Engine,
+    /// Its key.
+    pub key: &'a str,
+    /// The part of its key that selects the partition.
+    pub home: &'a str,
 }
 
-impl<M: Model> Engine<M> {
+/// What a call has besides its entities and its function.
+#[derive(Default)]
+pub struct CallOptions {
+    /// Makes it safe to repeat the call.
+    pub request: Option<Request>,
+    /// Takes the decision for a job to append.
+    pub staging: Option<Arc<Staging>>,
+    /// See [`Entities::with_timeout`](crate::Entities::with_timeout).
+    pub timeout: Option<Duration>,
+}
+
+impl Engine {
     /// See [`Client::entities`].
     ///
     /// # Panics
     /// If `partitions` is 0.
-    pub fn new(owner: Client, model: M, partitions: u32) -> Self {
+    pub fn new(owner: Client, kind: &str, model: Arc<dyn Model>, partitions: u32) -> Self {
         assert!(partitions > 0, "entities need a partition");
-        let client = owner.for_entities();
-        Self {
-            has_read_model: owner.shared.read_model_kinds().iter().any(|kind| kind == model.kind()),
-            cache: Arc::new(Cache::new(CAPACITY)),
-            cache_of_jobs: (client.id() != owner.id()).then(|| Arc::new(Cache::new(CAPACITY))),
-            owner,
-            client,
-            model,
-            partitions,
-            planted: Planted::NONE,
-            registration: Some(Arc::default()),
-            snapshots: None,
-            timeout: None,
+        let cache = Arc::new(Cache::new(&owner, CAPACITY));
+        let kind = Kind::new(owner, kind, model, partitions);
+        Self(Arc::new(Store { kind, cache, registration: Some(Arc::default()), snapshots: None }))
+    }
+
+    /// See [`Entities::capacity`](crate::Entities::capacity).
+    #[must_use]
+    pub fn capacity(self, entities: usize) -> Self {
+        self.changed(|store| store.cache = Arc::new(Cache::new(&store.kind.owner, entities)))
+    }
+
+    /// See [`Entities::snapshots`](crate::Entities::snapshots).
+    #[must_use]
+    pub fn snapshots(self, version: u32) -> Self {
+        self.with_scope(Scope::Version(version))
+    }
+
+    /// See [`Entities::with_snapshots`](crate::Entities::with_snapshots). `code` has to differ between any two programs
+    /// whose `apply` may differ.
+    #[must_use]
+    pub fn snapshots_of_code(self, code: &[u8]) -> Self {
+        self.with_scope(Scope::of_code(code))
+    }
+
+    fn with_scope(self, scope: Scope) -> Self {
+        self.changed(|store| store.snapshots = Some(Arc::new(Snapshots::new(scope))))
+    }
+
+    /// Whether the changes of a committed transaction have to be understood completely. It costs a search.
+    ///
+    /// # Errors
+    /// When the partition can't be read.
+    pub async fn is_strict(
+        &self,
+        partition: PartitionId,
+        id: TransactionId,
+    ) -> Result<bool, EntityError> {
+        let Kind { owner, text, .. } = self.kind();
+        Ok(read_rule(owner, partition, text, HistoryOptions::new()).await?.is_strict(id))
+    }
+
+    pub(super) fn changed(mut self, change: impl FnOnce(&mut Store)) -> Self {
+        change(Arc::make_mut(&mut self.0));
+        self
+    }
+
+    pub(super) fn kind(&self) -> &Kind {
+        &self.0.kind
+    }
+
+    /// Runs a decision on entities until its latest run is final. Returns the earlier attempt if the decision was
+    /// discarded because of a request name.
+    ///
+    /// # Errors
+    /// See [`Client::decide`].
+    pub async fn decide(
+        targets: &[Target<'_>],
+        decision: Arc<dyn Decision>,
+        options: CallOptions,
+    ) -> Result<Option<Earlier>, EntityError> {
+        call(targets, Some(decision), options).await
+    }
+
+    /// Checks the entities that the log's decisions have changed, and those in the cache. Returns their number.
+    ///
+    /// # Errors
+    /// See [`Entities::check`](crate::Entities::check).
+    pub async fn check(&self) -> Result<usize, EntityError> {
+        self.0.check().await
+    }
+}
+
+async fn call(
+    targets: &[Target<'_>],
+    decision: Option<Arc<dyn Decision>>,
+    CallOptions { request, staging, timeout }: CallOptions,
+) -> Result<Option<Earlier>, EntityError> {
+    let first =
+        targets.first().ok_or_else(|| EntityError::Invalid("it has no entity".to_owned()))?;
+    let (kind, partition) = (first.engine.kind(), first.partition());
+    let deadline = timeout.map(|timeout| kind.client.clock.now() + timeout);
+    check_targets(targets)?;
+    if let Some(staging) = &staging {
+        staging.admit(kind.owner.id(), partition, first.key)?;
+    }
+    let members: Arc<[Member]> = targets.iter().map(Target::member).collect();
+    let entity = |(target, member): (&Target<'_>, &Member)| Entity {
+        lock: member.lock.id(),
+        handle: target.engine.0.cache.number,
+        key: member.key.clone(),
+    };
+    let entities = targets.iter().zip(&*members).map(entity).collect();
+    let stores = targets.iter().map(|target| target.engine.0.clone()).collect();
+    let call = Call {
+        members,
+        entities,
+        stores,
+        decision,
+        request_text: request.as_ref().and_then(Request::text),
+        request: request.map(Request::into_name).transpose()?,
+        staging,
+    };
+    Err(match Driver::of(kind, partition).call(call, deadline).await {
+        Answer::Final => return Ok(None),
+        Answer::Repeated(earlier) => return Ok(Some(earlier)),
+        Answer::Reused(id) => EntityError::Reused(id),
+        Answer::Failed(error) => error,
+        Answer::Contended { key, attempt } => {
+            EntityError::Contended { key: key.to_string(), attempt }
+        }
+        Answer::Overloaded(calls) => {
+            AppendError::Refused(RefusedAppend::TooManyPending(calls)).into()
+        }
+        Answer::TimedOut => EntityError::TimedOut(partition),
+        Answer::InDoubt => EntityError::InDoubt(partition),
+        Answer::Closed => EntityError::Closed,
+        Answer::Cancelled => unreachable!("nobody waits for a cancelled call"),
+    })
+}
+
+/// Checks that the entities can share an atomic group.
+fn check_targets(targets: &[Target<'_>]) -> Result<(), EntityError> {
+    let [first, others @ ..] = targets else { return Ok(()) };
+    let mut seen = BTreeSet::new();
+    for other in others {
+        if other.engine.kind().owner.id() != first.engine.kind().owner.id() {
+            return Err(EntityError::Invalid(format!(
+                "{:?} and {:?} belong to different clients; get the handles of all types from one client",
+                first.key, other.key
+            )));
+        }
+        if other.name() == first.name() || !seen.insert(other.name()) {
+            return Err(EntityError::Twice(other.key.to_owned()));
+        }
+        if other.partition() != first.partition() {
+            return Err(EntityError::Apart(first.key.to_owned(), other.key.to_owned()));
+        }
+    }
+    Ok(())
+}
+
+impl Target<'_> {
+    pub(super) fn partition(&self) -> PartitionId {
+        partition_of(self.home, self.engine.kind().partitions)
+    }
+
+    fn name(&self) -> (&str, &str) {
+        (&self.engine.kind().text, self.key)
+    }
+
+    fn member(&self) -> Member {
+        let kind = self.engine.kind();
+        Member {
+            kind: kind.text.clone(),
+            key: self.key.into(),
+            lock: kind.name(self.key).exact_lock(),
         }
     }
 
-    /// See [`Entities::capacity`](super::Entities::capacity).
-    #[must_use]
-    pub fn capacity(self, entities: usize) -> Self {
-        let new_cache = || Arc::new(Cache::new(entities));
-        Self { cache: new_cache(), cache_of_jobs: self.cache_of_jobs.map(|_| new_cache()), ..self }
-    }
-
-    /// See [`Entities::snapshots`](super::Entities::snapshots).
-    #[must_use]
-    pub fn snapshots(self, version: u32) -> Self {
-        Self { snapshots: Some(Arc::new(Snapshots::new(version))), ..self }
-    }
-
-    /// See [`Entities::with_timeout`](super::Entities::with_timeout).
-    #[must_use]
-    pub fn with_timeout(&self, timeout: Duration) -> Self {
-        Self { timeout: Some(timeout), ..self.clone() }
-    }
-
-    /// Runs a decision on entities, each given by its key and its home, until its latest run is final. With
-    /// `staging`, it is left there for a job to append.
+    /// Replaces the entity's changes in the transaction that blocks it.
     ///
     /// # Errors
-    /// See [`Entities::decide_together`](super::Entities::decide_together).
-    ///
-    /// # Panics
-    /// If there is no entity.
-    pub async fn decide(
-        &self,
-        entities: &[(&str, &str)],
-        decision: M::Decision,
-        staging: Option<Arc<Staging>>,
-    ) -> Result<(), EntityError> {
-        self.run(entities, Some(decision), staging, self.deadline()).await
-    }
-
-    /// Replaces the changes of an entity, given by its key and its home, in the transaction that blocks it.
-    ///
-    /// # Errors
-    /// See [`Entities::repair`](super::Entities::repair).
+    /// See [`Entities::repair`](crate::Entities::repair).
     pub async fn repair(
-        &self,
-        (key, home): (&str, &str),
+        self,
         id: TransactionId,
         changes: &[Bytes],
         reason: &str,
+        timeout: Option<Duration>,
     ) -> Result<(), EntityError> {
-        let name = self.name(key);
-        let partition = partition_of(home, self.partitions);
-        let deadline = self.deadline();
-        let time_left = || deadline.map(|deadline| deadline.since(self.client.clock.now()));
+        let kind @ Kind { client, .. } = self.engine.kind();
+        let (name, partition) = (kind.name(self.key), self.partition());
+        let deadline = timeout.map(|timeout| client.clock.now() + timeout);
+        let time_left = || deadline.map(|deadline| deadline.since(client.clock.now()));
         loop {
-            let checking = self.check_repair((key, home), id, changes);
+            let checking = self.check_repair(id, changes);
             let mark = match time_left() {
-                Some(left) => within(&self.client, left, checking)
-                    .await
-                    .ok_or(EntityError::TimedOut(partition))?,
+                Some(left) => {
+                    let checked =
+                        client.within(left, checking).await.map_err(|_| EntityError::Closed)?;
+                    checked.ok_or(EntityError::TimedOut(partition))?
+                }
                 None => checking.await,
             }?;
             let request = name.repairing(id, changes, reason).retries(u32::MAX);
             let request = time_left().into_iter().fold(request, AppendRequest::timeout);
-            match self.client.append_unless(partition, request, &name.repairs(), mark).await {
+            match client.append_unless(partition, request, &name.repairs(), mark).await {
                 // Another instance may have repaired the same transaction.
                 Err(AppendError::Conflict { .. }) => {}
                 appended => return Ok(appended.map(drop)?),
@@ -152,168 +259,55 @@ impl<M: Model> Engine<M> {
     }
 
     /// Checks that a repair is readable and needed. Returns a mark up to which no other repair has made it unnecessary.
-    async fn check_repair(
-        &self,
-        (key, home): (&str, &str),
-        id: TransactionId,
-        changes: &[Bytes],
-    ) -> Result<Mark, EntityError> {
-        if let Some(error) = try_out(&self.model, None, changes).await? {
-            return Err(error);
+    async fn check_repair(self, id: TransactionId, changes: &[Bytes]) -> Result<Mark, EntityError> {
+        let kind @ Kind { owner, model, .. } = self.engine.kind();
+        changes.iter().try_for_each(|change| check_json(change))?;
+        if let Some(rejected) = model.apply(None, changes, None, true).await? {
+            return Err(rejected.into_refusal());
         }
-        let partition = partition_of(home, self.partitions);
-        let mark = end_of(&self.owner, partition).await?;
-        match self.run(&[(key, home)], None, None, None).await {
+        let mark = owner.searched_end(self.partition()).await?;
+        match call(&[self], None, CallOptions::default()).await {
             Err(EntityError::Unreadable { id: blocking, .. }) if blocking == id => Ok(mark),
-            Ok(()) if self.frees_read_model(partition, key, id, changes).await? => Ok(mark),
-            Ok(()) => Err(EntityError::NotBlocked(key.to_owned(), id)),
+            Ok(_) if needs_repair(kind, self.partition(), self.key, id, changes).await? => Ok(mark),
+            Ok(_) => Err(EntityError::NotBlocked(self.key.to_owned(), id)),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether the read model needs this repair of a transaction without a key, although the entity is not blocked. The
-    /// entity may have started from a later snapshot. Or the transaction belongs to no entity, and has to be skipped.
-    async fn frees_read_model(
-        &self,
-        partition: PartitionId,
-        key: &str,
-        id: TransactionId,
-        changes: &[Bytes],
-    ) -> Result<bool, EntityError> {
-        let stall = self.owner.shared.standstills.failure(partition);
-        if !self.has_read_model || stall.is_none_or(|(stalled_at, _)| stalled_at != id) {
-            return Ok(false);
-        }
-        let only = HistoryOptions::new().after(Mark::before(id)).upto(id.mark());
-        let found = self.owner.history_with(partition, &Query::new(), only).await?.transactions;
-        let Some(transaction) = found.first() else { return Ok(false) };
-        let name = self.name(key);
-        // The stall outlasts its repair by a moment. A second repair would replace changes that are in use by then.
-        let later = HistoryOptions::new().after(id.mark());
-        let repairs = self.owner.history_with(partition, &name.repairs(), later).await?;
-        let replaces_it = |repair: &Transaction| matches!(name.entry(repair, Planted::NONE), Ok(Entry::Repair(replaced, _)) if replaced == id);
-        let is_repaired = repairs.transactions.iter().any(replaces_it);
-        if is_repaired && !self.planted.has(ClientBug::EntityRepairsTwice) {
-            return Ok(false);
-        }
-        Ok(match transaction.matches(&Query::new().lock(name.lock())) {
-            true => name.has_unnamed_change(transaction),
-            false => changes.is_empty() && format::lacks_keys(name.kind, transaction),
-        })
-    }
-
-    /// Waits until the owner's read model has all changes of an entity, given by its key and its home, that were
-    /// committed before the call.
+    /// Waits until the owner's read model has all changes of the entity that were committed before the call.
     ///
     /// # Errors
-    /// See [`Entities::wait_until_applied`](super::Entities::wait_until_applied).
-    pub async fn wait_until_applied(
-        &self,
-        (key, home): (&str, &str),
-        timeout: Duration,
-    ) -> Result<(), EntityError> {
-        if !self.has_read_model {
-            return Err(EntityError::NoReadModel(self.model.kind().to_owned()));
+    /// See [`Entities::wait_until_applied`](crate::Entities::wait_until_applied).
+    pub async fn wait_until_applied(self, timeout: Duration) -> Result<(), EntityError> {
+        let kind @ Kind { owner, client, .. } = self.engine.kind();
+        if !kind.has_read_model {
+            return Err(EntityError::NoReadModel(kind.text.to_string()));
         }
-        let partition = partition_of(home, self.partitions);
-        let deadline = self.client.clock.now() + timeout;
-        let query = Query::new().lock(self.name(key).lock());
-        let newest = HistoryOptions::new().newest_first().limit(1);
-        let searching = self.owner.retained_history(partition, &query, newest);
-        let found = within(&self.client, timeout, searching).await.ok_or_else(|| {
-            FeedError::TimedOut(format!(
-                "partition {partition} did not report the newest change of {key:?}"
-            ))
-        })??;
+        let (name, partition) = (kind.name(self.key), self.partition());
+        let deadline = client.clock.now() + timeout;
+        let query = Query::new().lock(name.lock());
+        let searching = owner.retained_history(
+            partition,
+            &query,
+            HistoryOptions::new().newest_first().limit(1),
+        );
+        let found =
+            client.within(timeout, searching).await.map_err(|_| EntityError::Closed)?.ok_or_else(
+                || {
+                    FeedError::TimedOut(format!(
+                        "partition {partition} did not report the newest change of {:?}",
+                        self.key
+                    ))
+                },
+            )??;
         let Some(change) = found.transactions.first() else { return Ok(()) };
-        if self.name(key).has_unnamed_change(change) {
+        if name.has_unnamed_change(change) {
             return Err(format::unreadable(change, format::NO_KEY));
         }
-        let time_left = deadline.since(self.client.clock.now());
-        self.owner
+        let time_left = deadline.since(client.clock.now());
+        owner
             .wait_until_applied(partition, change.id(), time_left)
             .await
             .map_err(EntityError::NotApplied)
     }
-
-    fn deadline(&self) -> Option<Time> {
-        self.timeout.map(|timeout| self.client.clock.now() + timeout)
-    }
-
-    async fn run(
-        &self,
-        entities: &[(&str, &str)],
-        decision: Option<M::Decision>,
-        staging: Option<Arc<Staging>>,
-        deadline: Option<Time>,
-    ) -> Result<(), EntityError> {
-        let partition = partition_of(entities[0].1, self.partitions);
-        let mut keys: Vec<String> = Vec::with_capacity(entities.len());
-        for &(key, home) in entities {
-            if keys.iter().any(|earlier| earlier == key) {
-                return Err(EntityError::Twice(key.to_owned()));
-            }
-            if partition_of(home, self.partitions) != partition {
-                return Err(EntityError::Apart(keys.swap_remove(0), key.to_owned()));
-            }
-            keys.push(key.to_owned());
-        }
-        if let Some(staging) = &staging {
-            staging.admit(self.owner.id(), partition, &keys[0])?;
-        }
-        let for_job = self.cache_of_jobs.clone().filter(|_| staging.is_some());
-        let for_job =
-            for_job.map(|cache| Self { client: self.owner.clone(), cache, ..self.clone() });
-        let engine = for_job.as_ref().unwrap_or(self);
-        let deadline = deadline.map(|at| Arc::new(Deadline::new(at)));
-        let (caller, decided) = oneshot::channel();
-        let job = Job { keys: keys.into(), decision, staging, deadline: deadline.clone(), caller };
-        if let Some(turn) = engine.cache.queue.join(job) {
-            round::start(engine, partition, turn)?;
-        }
-        let decided = async { decided.await.unwrap_or(Err(EntityError::Abandoned)) };
-        match deadline {
-            Some(deadline) => self.await_until(&deadline, partition, decided).await,
-            None => decided.await,
-        }
-    }
-
-    async fn await_until(
-        &self,
-        deadline: &Deadline,
-        partition: PartitionId,
-        decided: impl Future<Output = Result<(), EntityError>>,
-    ) -> Result<(), EntityError> {
-        let mut decided = pin!(decided);
-        let time_left = deadline.at.since(self.client.clock.now());
-        if let Some(result) = within(&self.client, time_left, decided.as_mut()).await {
-            return result;
-        }
-        if deadline.expire() || self.planted.has(ClientBug::EntityTimeoutHidesAppend) {
-            return Err(EntityError::TimedOut(partition));
-        }
-        within(&self.client, RESULT_DELAY, decided)
-            .await
-            .unwrap_or(Err(EntityError::InDoubt(partition)))
-    }
-
-    pub(super) fn name<'a>(&'a self, key: &'a str) -> Name<'a> {
-        Name { kind: self.model.kind(), key }
-    }
-}
-
-/// Returns a mark that includes everything committed before the call.
-pub(super) async fn end_of(client: &Client, partition: PartitionId) -> Result<Mark, EntityError> {
-    let none = HistoryOptions::new().limit(0);
-    Ok(client.history_with(partition, &Query::new(), none).await?.newest)
-}
-
-/// Whether an append was refused only for the moment.
-pub(super) fn is_busy(error: &AppendError) -> bool {
-    matches!(
-        error,
-        AppendError::Refused(
-            RefusedAppend::Server(AppendRefusal::Busy) | RefusedAppend::TooManyPending(1..)
-        )
-    )
 }

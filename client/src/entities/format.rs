@@ -3,15 +3,20 @@
 //! | event | locks | labels | data |
 //! |---|---|---|---|
 //! | `KIND` | writes `KIND=key` of each entity | `key.0`, `key.1`, … | a batch of changes as JSON |
-//! | `waltz-claim` | appends to the same | | an empty batch |
-//! | `waltz-repair` | appends to `KIND=key` | `key.0`, `replaces` | a batch: a note, then the new changes with header 1 |
-//! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next`, `fields` | the state as JSON |
-//! | `waltz-layout` | appends to `waltz-layout=KIND` in partition 0 | `kind`, `partitions`, `key`, `home` | an empty batch |
+//! | `waltz-claim` | appends to the locks of entities | `lease` | an empty batch |
+//! | `waltz-claim`, as a place | appends to `waltz-place=KIND/key` | `kind`, `of`, `partition` | an empty batch |
+//! | `waltz-repair` | appends to `KIND=key` | `kind`, `key.0`, `replaces` | a batch: a note, then the new changes with header 1 |
+//! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next`, `fields`, `code` | the state as JSON |
+//! | `waltz-layout` | appends to `waltz-layout=KIND` | see `layout.rs` | an empty batch |
 //!
-//! Changes in one atomic group also have the label `waltz-part`, and the last one may read further locks; see `changes.rs`.
+//! Changes in one atomic group also have the label `waltz-part`, and the last one may read further locks; see
+//! `driver/group.rs`. `request.rs` has the labels of named decisions. A claim's `lease` is in milliseconds, and versions
+//! up to 0.1.5 did not write it. The layout is that of the newest record in partition 0. `placement.rs` explains places.
 //! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
 //! `fields` is a hash of the state's fields, which versions 0.1.1 to 0.1.4 did not write; see `snapshots.rs`.
-//! A repair's note is not JSON, so a program that doesn't know repairs stops there instead of applying it.
+//! A snapshot that serves only the code that wrote it has `code` in place of the version, and that code's hash in `code`.
+//! A repair's note is not JSON, so a program that doesn't know repairs stops there instead of applying it. Its label
+//! `kind` is only shown to operators, and versions up to 0.1.5 did not write it.
 //!
 //! # Which changes belong to an entity
 //!
@@ -25,8 +30,18 @@
 //! - If no label explains the lock, the entity gets the records whose header is the lock's index.
 //!
 //! Data that is not a batch counts as one record for each of these entities, so other programs can easily append one.
+//!
+//! A partition's first layout record with the label `changes=declared` begins a stricter rule, [`Rule`], for the later
+//! transactions in which no label `key.N` has the entity's key. Such a transaction is *declared* if its event or its label
+//! `waltz-changes` is the kind.
+//!
+//! - If the lock is a tag, the entity gets nothing, unless the transaction is declared and has no label `key.N` at all.
+//! - Otherwise the transaction blocks the entity, unless it is declared.
+//!
+//! All changes after that record also have to be understood completely; see `losses.rs`.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
@@ -36,16 +51,16 @@ use waltz_protocol::locks::{LockId, PartitionLocalLock};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
-use super::EntityError;
+use super::error::EntityError;
 use crate::values::batch::{Batch, BatchError};
 use crate::values::context::AppendRequest;
 use crate::values::error::{CallbackError, FeedError};
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
-const CLAIM: &str = "waltz-claim";
+pub(super) const CLAIM: &str = "waltz-claim";
 pub(super) const REPAIR: &str = "waltz-repair";
-const SNAPSHOT: &str = "waltz-snapshot";
+pub(super) const SNAPSHOT: &str = "waltz-snapshot";
 pub(crate) const LAYOUT: &str = "waltz-layout";
 
 /// The label that names the only kind of entities that a transaction changes.
@@ -55,9 +70,52 @@ pub(crate) const CHANGES: &str = "waltz-changes";
 pub(super) const NO_KEY: &str = "no label key.0 says which entity it changes";
 
 /// The header of the changes in a repair.
-const REPLACEMENT: u32 = 1;
+pub(super) const REPLACEMENT: u32 = 1;
+/// How the note of a repair begins.
+const REASON: &str = "reason: ";
 
-fn lock_of(name: &str, key: &str) -> PartitionLocalLock {
+/// The label of a layout record that begins the stricter rule, and its text.
+pub(super) const DECLARED: (&str, &str) = ("changes", "declared");
+/// How long versions up to 0.1.5 respect a claim.
+const UNSTATED_LEASE: Duration = Duration::from_millis(20);
+
+/// Where changes have to be declared in one partition, for one kind.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Rule {
+    /// The layout record after which they have to, if there is one.
+    pub(super) declared_after: Option<TransactionId>,
+}
+
+impl Rule {
+    /// Takes a partition's layout records of one kind, oldest first.
+    pub(super) fn of(layouts: &[Transaction]) -> Self {
+        let first = layouts.iter().find(|record| record.label(DECLARED.0) == Some(DECLARED.1));
+        Self { declared_after: first.map(Transaction::id) }
+    }
+
+    /// Whether a transaction's changes have to be understood completely.
+    pub(super) fn is_strict(self, id: TransactionId) -> bool {
+        self.declared_after.is_some_and(|after| after < id)
+    }
+
+    /// Returns how a transaction touches an entity without changing it, if so.
+    pub(super) fn mention(self, name: Name<'_>, transaction: &Transaction) -> Option<Mention> {
+        self.is_strict(transaction.id()).then(|| name.mention(transaction)).flatten()
+    }
+}
+
+/// How a transaction has changed an entity's lock without declaring a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mention {
+    Tag,
+    Lock,
+}
+
+/// Why [`Mention::Lock`] blocks an entity.
+pub(super) const UNDECLARED: &str =
+    "it changes the entity's lock, but no label key.N has the entity's key";
+
+pub(super) fn lock_of(name: &str, key: &str) -> PartitionLocalLock {
     PartitionLocalLock::keyed(name, key).without_alias()
 }
 
@@ -73,8 +131,8 @@ pub(super) struct Name<'a> {
 pub(super) enum Entry {
     /// The entity's changes, each with its index in the batch. There may be none.
     Changes(Vec<(usize, Bytes)>),
-    /// Another instance asks to change the entity next.
-    Claim,
+    /// An instance asks to change the entity next, within this lease.
+    Claim(Duration),
     /// These changes take the place of an earlier transaction's.
     Repair(TransactionId, Vec<Bytes>),
 }
@@ -82,7 +140,7 @@ pub(super) enum Entry {
 impl Name<'_> {
     /// Finds candidates. The rule of this module drops those of colliding keys.
     pub(super) fn lock(self) -> LockId {
-        self.exact_lock().id()
+        LockId::keyed(self.kind, self.key.as_bytes())
     }
 
     pub(super) fn exact_lock(self) -> PartitionLocalLock {
@@ -108,7 +166,10 @@ impl Name<'_> {
             return nothing;
         };
         match event {
-            Some(CLAIM) => return Ok(Entry::Claim),
+            Some(CLAIM) => {
+                let lease = transaction.label("lease").and_then(|text| text.parse().ok());
+                return Ok(Entry::Claim(lease.map_or(UNSTATED_LEASE, Duration::from_millis)));
+            }
             Some(SNAPSHOT | LAYOUT) => return nothing,
             _ if !may_change(self.kind, transaction.label(CHANGES)) => return nothing,
             _ => {}
@@ -116,11 +177,8 @@ impl Name<'_> {
         let named = keys(transaction).filter(|(_, key)| *key == self.key);
         let mut headers: Vec<_> = named.map(|(header, _)| header).collect();
         let is_named = !headers.is_empty();
-        // The event name is the kind of the keys, if entities of another type wrote the transaction.
-        let collides =
-            |(_, key)| event.into_iter().chain([self.kind]).any(|kind| lock_of(kind, key) == lock);
         if !is_named {
-            if keys(transaction).any(collides) && !planted.has(ClientBug::EntityByLockAlone) {
+            if self.collides(transaction) && !planted.has(ClientBug::EntityByLockAlone) {
                 return nothing;
             }
             headers.push(position as u32);
@@ -155,11 +213,37 @@ impl Name<'_> {
         Ok(Entry::Changes(own.map(|(index, record)| (index, record.data)).collect()))
     }
 
+    /// Whether a label of the transaction has a key whose lock has the same hash as this entity's.
+    fn collides(self, transaction: &Transaction) -> bool {
+        // The event name is the kind of the keys, if entities of another type wrote the transaction.
+        let kinds = || transaction.event().into_iter().chain([self.kind]);
+        keys(transaction)
+            .any(|(_, key)| kinds().any(|kind| LockId::keyed(kind, key.as_bytes()) == self.lock()))
+    }
+
+    /// Returns `None` for the transactions whose meaning does not depend on the [`Rule`].
+    pub(super) fn mention(self, transaction: &Transaction) -> Option<Mention> {
+        let (event, label) = (transaction.event(), transaction.label(CHANGES));
+        if keys(transaction).any(|(_, key)| key == self.key)
+            || matches!(event, Some(CLAIM | REPAIR | SNAPSHOT | LAYOUT))
+            || !may_change(self.kind, label)
+            || !transaction.matches(&Query::new().lock(self.exact_lock()))
+            || self.collides(transaction)
+        {
+            return None;
+        }
+        let is_declared = event == Some(self.kind) || label.is_some();
+        match tagged_keys(self.kind, transaction).any(|key| key == self.key) {
+            true => (!is_declared || keys(transaction).next().is_some()).then_some(Mention::Tag),
+            false => (!is_declared).then_some(Mention::Lock),
+        }
+    }
+
     /// Whether a transaction with its data changes or blocks the entity, although it does not name the key.
     pub(super) fn has_unnamed_change(self, transaction: &Transaction) -> bool {
         let is_change = match self.entry(transaction, Planted::NONE) {
             Ok(Entry::Changes(own)) => !own.is_empty(),
-            Ok(Entry::Claim | Entry::Repair(..)) => false,
+            Ok(Entry::Claim(_) | Entry::Repair(..)) => false,
             Err(_) => true,
         };
         is_change && !named_keys(self.kind, transaction).contains(&self.key)
@@ -178,22 +262,34 @@ impl Name<'_> {
         reason: &str,
     ) -> AppendRequest {
         let mut batch = Batch::new();
-        batch.push(0, format!("reason: {reason}"));
+        batch.push(0, format!("{REASON}{reason}"));
         changes.iter().for_each(|change| _ = batch.push(REPLACEMENT, change));
         let request =
             AppendRequest::new(batch).event(REPAIR).append_lock(lock_of(self.kind, self.key));
-        request.label("key.0", self.key).label("replaces", id.0.to_string())
+        let request = request.label("kind", self.kind).label("key.0", self.key);
+        request.label("replaces", id.0.to_string())
     }
+}
+
+/// The reason in a repair's note.
+pub(super) fn reason_of(repair: &Transaction) -> String {
+    let records = Batch::read(&repair.data_at_hand()).unwrap_or_default();
+    let note = records.iter().find(|record| record.header != REPLACEMENT);
+    let text = note.map(|note| String::from_utf8_lossy(&note.data)).unwrap_or_default();
+    text.strip_prefix(REASON).unwrap_or(&text).to_owned()
 }
 
 /// The keys in a transaction's labels, each with the header of its records.
 pub(super) fn keys(transaction: &Transaction) -> impl Iterator<Item = (u32, &str)> {
-    transaction
-        .labels()
-        .filter_map(|(name, key)| Some((name.strip_prefix("key.")?.parse().ok()?, key)))
+    transaction.labels().filter_map(|(name, key)| Some((key_header(name)?, key)))
 }
 
-pub(super) fn key_label(header: usize) -> String {
+/// The `N` of a label `key.N`.
+pub(super) fn key_header(label: &str) -> Option<u32> {
+    label.strip_prefix("key.")?.parse().ok()
+}
+
+pub(crate) fn key_label(header: usize) -> String {
     format!("key.{header}")
 }
 
@@ -207,18 +303,39 @@ pub(super) fn restrict_to(kind: &str, draft: &mut Draft) {
     draft.labels.set(CHANGES, kind).expect("the name is not reserved");
 }
 
-/// The transaction for changes of these entities.
-pub(super) fn changing(kind: &str, keys: &[String], changes: Batch) -> AppendRequest {
+/// The keys of a kind in a transaction's tags.
+pub(super) fn tagged_keys<'a>(
+    kind: &str,
+    transaction: &'a Transaction,
+) -> impl Iterator<Item = &'a str> {
+    transaction.tags().filter_map(move |tag| tag.strip_prefix(kind)?.strip_prefix('='))
+}
+
+/// The transaction for changes of these entities, each given by its key and its lock.
+pub(super) fn changing_locked<'a>(
+    kind: &str,
+    entities: impl Iterator<Item = (&'a str, PartitionLocalLock)>,
+    changes: Batch,
+) -> AppendRequest {
     let request = AppendRequest::new(changes).event(kind);
-    keys.iter().enumerate().fold(request, |request, (index, key)| {
-        request.write_lock(lock_of(kind, key)).label(key_label(index), key)
+    entities.enumerate().fold(request, |request, (index, (key, lock))| {
+        request.write_lock(lock).label(key_label(index), key)
     })
 }
 
-/// The transaction that asks other instances to let this one change these entities next.
-pub(super) fn claiming(kind: &str, keys: &[String]) -> AppendRequest {
-    let request = AppendRequest::new(Batch::new()).event(CLAIM);
-    keys.iter().fold(request, |request, key| request.append_lock(lock_of(kind, key)))
+#[cfg(test)]
+pub(super) fn changing(kind: &str, keys: &[String], changes: Batch) -> AppendRequest {
+    changing_locked(kind, keys.iter().map(|key| (key.as_str(), lock_of(kind, key))), changes)
+}
+
+/// The transaction that asks other instances to let this one change the entities with these locks next.
+pub(super) fn claiming(
+    locks: impl IntoIterator<Item = PartitionLocalLock>,
+    lease: Duration,
+) -> AppendRequest {
+    let request =
+        AppendRequest::new(Batch::new()).event(CLAIM).label("lease", lease.as_millis().to_string());
+    locks.into_iter().fold(request, AppendRequest::append_lock)
 }
 
 /// The distinct keys in a transaction's labels whose entities of this kind it changes.
@@ -237,7 +354,7 @@ pub(super) fn changed_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<
 pub(super) fn named_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'a str> {
     let mut named = changed_keys(kind, transaction);
     if may_change(kind, transaction.label(CHANGES)) {
-        let tagged = transaction.tags().filter_map(|tag| tag.strip_prefix(kind)?.strip_prefix('='));
+        let tagged = tagged_keys(kind, transaction);
         named.extend(
             tagged.filter(|key| transaction.matches(&Query::new().lock(lock_of(kind, key)))),
         );
@@ -265,9 +382,22 @@ pub(super) fn unnamed_locks(
 ) -> Vec<LockId> {
     let has_changes = !matches!(transaction.event(), Some(CLAIM | REPAIR | SNAPSHOT | LAYOUT))
         && kinds.iter().any(|kind| may_change(kind, transaction.label(CHANGES)));
-    let locks = transaction.locks().into_iter();
-    let unnamed = locks.filter(|(how, lock)| has_changes && how.changes() && !named.contains(lock));
-    unnamed.map(|(_, lock)| lock).collect()
+    let locks = transaction.locks();
+    let unnamed =
+        locks.iter().filter(|(how, lock)| has_changes && how.changes() && !named.contains(lock));
+    let unnamed = Vec::from_iter(unnamed.map(|(_, lock)| *lock));
+    // A named decision has such a lock. But an entity without a label gets only the records with the index of its lock.
+    let is_named =
+        |header: u32| locks.get(header as usize).is_some_and(|(_, lock)| named.contains(lock));
+    let has_only_named_records = || {
+        transaction.has_data()
+            && Batch::read(&transaction.data_at_hand()).is_ok_and(|records| {
+                records.iter().all(|it| {
+                    is_named(it.header) && keys(transaction).any(|(header, _)| header == it.header)
+                })
+            })
+    };
+    if unnamed.is_empty() || has_only_named_records() { Vec::new() } else { unnamed }
 }
 
 /// Whether a transaction has the event of this kind's changes, but no label with a key.
@@ -299,7 +429,7 @@ pub async fn keyed_changes(
         let changes = match entry.map_err(|reason| unreadable(transaction, reason))? {
             Entry::Changes(changes) => changes,
             Entry::Repair(_, changes) => changes.into_iter().enumerate().collect(),
-            Entry::Claim => Vec::new(),
+            Entry::Claim(_) => Vec::new(),
         };
         all.extend(changes.into_iter().map(|(index, data)| (index, key, data)));
     }
@@ -340,12 +470,15 @@ pub(super) fn unreadable(transaction: &Transaction, reason: impl ToString) -> En
     EntityError::Unreadable { partition, id, reason: reason.to_string() }
 }
 
-/// Identifies the snapshots of one entity in one version.
+/// Identifies the snapshots of one entity in one version, or else those that serve only the code that wrote them.
 pub(super) struct SnapshotName(String);
 
 impl SnapshotName {
-    pub(super) fn new(Name { kind, key }: Name<'_>, version: u32) -> Self {
-        Self(format!("{kind}/{version}/{key}"))
+    pub(super) fn new(Name { kind, key }: Name<'_>, version: Option<u32>) -> Self {
+        Self(match version {
+            Some(version) => format!("{kind}/{version}/{key}"),
+            None => format!("{kind}/code/{key}"),
+        })
     }
 
     pub(super) fn query(&self) -> Query {
@@ -353,10 +486,22 @@ impl SnapshotName {
     }
 
     /// The transaction for the state at a mark.
-    pub(super) fn request(&self, state: Bytes, mark: Mark, fields: String) -> AppendRequest {
+    pub(super) fn request(
+        &self,
+        state: Bytes,
+        mark: Mark,
+        fields: String,
+        code: Option<&str>,
+    ) -> AppendRequest {
         let request =
             AppendRequest::new(state).event(SNAPSHOT).append_lock(lock_of(SNAPSHOT, &self.0));
-        request.label("of", &self.0).label("next", mark.count().to_string()).label("fields", fields)
+        let request = request.label("of", &self.0).label("next", mark.count().to_string());
+        code.into_iter().fold(request.label("fields", fields), |it, code| it.label("code", code))
+    }
+
+    /// The hash of the only code that a snapshot serves. `None` if it has a version instead.
+    pub(super) fn code(snapshot: &Transaction) -> Option<&str> {
+        snapshot.label("code")
     }
 
     /// The hash of the fields that a snapshot was written for. `None` if version 0.1.4 or earlier wrote it.
@@ -376,39 +521,15 @@ impl SnapshotName {
     }
 }
 
-/// How the entities of a kind are spread over partitions.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Layout<'a> {
-    pub(crate) partitions: u32,
-    /// One key and its home, by which a program with another `home` function is noticed.
-    pub(crate) example: Option<(&'a str, &'a str)>,
-}
-
-impl<'a> Layout<'a> {
-    pub(super) fn query(kind: &str) -> Query {
-        Query::new().event(LAYOUT).lock(lock_of(LAYOUT, kind))
-    }
-
-    pub(super) fn request(&self, kind: &str) -> AppendRequest {
-        let request =
-            AppendRequest::new(Batch::new()).event(LAYOUT).append_lock(lock_of(LAYOUT, kind));
-        let request = request.label("kind", kind).label("partitions", self.partitions.to_string());
-        self.example
-            .into_iter()
-            .fold(request, |request, (key, home)| request.label("key", key).label("home", home))
-    }
-
-    pub(crate) fn read(transaction: &'a Transaction) -> Option<Self> {
-        let partitions = transaction.label("partitions")?.parse().ok()?;
-        Some(Self { partitions, example: transaction.label("key").zip(transaction.label("home")) })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use waltz_protocol::id::PartitionId;
+    use waltz_protocol::locks::LockKind;
 
     use super::*;
+    use crate::entities::home::Home;
+    use crate::entities::layout::RecordedLayout;
+    use crate::entities::placement::placing;
 
     #[test]
     fn stored_transactions_keep_their_format() {
@@ -419,17 +540,34 @@ mod tests {
         let mut tagged =
             changing("account", &keys[..1], Batch::new()).append_lock(lock_of("account", "b"));
         restrict_to("account", &mut tagged.draft);
+        let layout = |home: Option<Home>, example: Option<(&str, &str)>| RecordedLayout {
+            partitions: 4,
+            home: home.map(Home::owned),
+            example: example.map(|(key, home)| (key.to_owned(), home.to_owned())),
+        };
         let requests = [
             changing("account", &keys, batch),
-            claiming("account", &keys),
+            claiming(keys.iter().map(|key| lock_of("account", key)), Duration::from_millis(50)),
             name.repairing(TransactionId(3), &["7".into()], "typo"),
-            SnapshotName::new(name, 2).request(
+            SnapshotName::new(name, Some(2)).request(
                 "{}".into(),
                 TransactionId(3).mark(),
                 "a1-b2".to_owned(),
+                None,
             ),
-            Layout { partitions: 4, example: Some(("a", "bank")) }.request("account"),
+            layout(None, Some(("a", "bank"))).request("account", false),
             tagged,
+            layout(None, None).request("account", true),
+            SnapshotName::new(name, None).request(
+                "{}".into(),
+                TransactionId(3).mark(),
+                "a1-b2".to_owned(),
+                Some("c3"),
+            ),
+            layout(Some(Home::Key), Some(("a", "a"))).request("account", false),
+            layout(Some(Home::Before("/")), Some(("a/1", "a"))).request("account", false),
+            layout(Some(Home::Constant("bank")), Some(("a", "bank"))).request("account", true),
+            placing(name, PartitionId(3)),
         ];
         let lines = requests.map(|request| {
             let one =
@@ -441,5 +579,50 @@ mod tests {
             format!("{event} {locks:?} {labels:?} {:?}\n", one.data_at_hand())
         });
         assert_eq!(lines.concat(), include_str!("golden.txt"));
+    }
+
+    fn committed(request: AppendRequest) -> Transaction {
+        Transaction::new(PartitionId(0), TransactionId(9), request).expect("it is small")
+    }
+
+    #[test]
+    fn a_claim_of_0_1_5_has_the_lease_that_it_was_respected_for() {
+        let name = Name { kind: "account", key: "a" };
+        let claim =
+            committed(AppendRequest::new(Batch::new()).event(CLAIM).append_lock(name.exact_lock()));
+        assert_eq!(name.entry(&claim, Planted::NONE), Ok(Entry::Claim(UNSTATED_LEASE)));
+    }
+
+    #[test]
+    fn only_later_transactions_have_to_declare_their_changes() {
+        let name = Name { kind: "account", key: "a" };
+        let locked = || AppendRequest::new("5").append_lock(name.exact_lock());
+        let tagged = || {
+            AppendRequest::new("5")
+                .tag(LockKind::Append, &"account=a".parse().expect("it is a tag"))
+        };
+        let cases = [
+            (locked(), Some(Mention::Lock)),
+            (locked().label("key.0", "b"), Some(Mention::Lock)),
+            (locked().label("key.0", "a"), None),
+            (locked().event("account"), None),
+            (locked().label(CHANGES, "account"), None),
+            (locked().label(CHANGES, "none"), None),
+            (tagged(), Some(Mention::Tag)),
+            (tagged().label("key.0", "a"), None),
+            (tagged().event("account"), None),
+            (tagged().event("account").label("key.0", "b"), Some(Mention::Tag)),
+        ];
+        for (request, expected) in cases {
+            let transaction = committed(request);
+            let mention = |after: Option<u64>| {
+                Rule { declared_after: after.map(TransactionId) }.mention(name, &transaction)
+            };
+            assert_eq!(
+                [mention(Some(8)), mention(Some(10)), mention(None)],
+                [expected, None, None],
+                "{transaction:?}"
+            );
+        }
     }
 }

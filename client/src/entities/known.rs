@@ -3,80 +3,107 @@
 //! The entity's lock is watched before its history is read, so no change falls in between. If the watch reports a
 //! missed change, the history is read again from the entity's mark.
 
-use waltz_protocol::id::{Mark, PartitionId};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
+use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 
-use super::EntityError;
 use super::cursor::{Advance, Cursor};
-use super::engine::Engine;
-use super::model::{Model, Rejected};
-use super::snapshots::Restored;
+use super::error::EntityError;
+use super::kind::Kind;
+use super::layout::RecordedLayout;
+use super::model::{Rejected, State};
+use super::placement::{Access, Placement};
+use super::registration::{read_rule, rule_for};
+use super::snapshots::{Restored, Snapshots};
 use crate::connection::watches::{Changed, FeedPlace, Watch};
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
+use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
 /// An entity as far as it is known. It must be dropped after an error.
-pub(super) struct Known<M: Model> {
+pub(super) struct Known {
     partition: PartitionId,
+    pub(super) key: Arc<str>,
+    pub(super) lock: PartitionLocalLock,
     /// `None` until loading begins, and after a repair.
-    pub(super) state: Option<M::State>,
+    pub(super) state: Option<State>,
     pub(super) cursor: Cursor,
     pub(super) watch: Watch,
+    pub(super) placement: Placement,
     /// Whether loading has ignored a snapshot that has not been replaced yet.
     has_ignored_snapshot: bool,
 }
 
-impl<M: Model> Known<M> {
+impl Known {
     /// An entity of which nothing was read.
-    pub(super) fn new(engine: &Engine<M>, partition: PartitionId, key: &str) -> Self {
-        let client = &engine.client;
-        let lock = engine.name(key).lock();
-        let watch = Watch::new(client, (partition, lock));
+    pub(super) fn new(kind: &Kind, partition: PartitionId, key: Arc<str>) -> Self {
+        let lock = kind.name(&key).exact_lock();
+        let watch = Watch::new(&kind.client, (partition, lock.id()));
         Self {
             partition,
+            key,
+            lock,
             state: None,
             cursor: Cursor::default(),
             watch,
+            placement: Placement::default(),
             has_ignored_snapshot: false,
         }
     }
 
+    /// Forgets all that was read.
+    pub(super) fn reset(&mut self, kind: &Kind) {
+        *self = Self::new(kind, self.partition, self.key.clone());
+    }
+
     /// The state of an entity that has caught up.
-    pub(super) fn current(&self) -> &M::State {
+    pub(super) fn current(&self) -> &State {
         self.state.as_ref().expect("the history was read")
+    }
+
+    /// See [`Placement::check`].
+    pub(super) async fn check_place(
+        &mut self,
+        kind: &Kind,
+        layout: Option<Arc<RecordedLayout>>,
+        access: Access,
+    ) -> Result<(), EntityError> {
+        self.placement.check(kind, layout.as_deref(), (&self.key, self.partition), access).await
     }
 
     /// Reads what the entity lacks of the log that the feed follows. Returns the log's end.
     pub(super) async fn read(
         &mut self,
-        engine: &Engine<M>,
-        key: &str,
+        kind: &Kind,
+        snapshots: Option<&Snapshots>,
         feed: FeedPlace,
     ) -> Result<Mark, EntityError> {
         if self.cursor.log.is_some() && self.cursor.log != feed.log {
-            *self = Self::new(engine, self.partition, key);
+            self.reset(kind);
         }
         self.cursor.log = feed.log;
-        let query = Query::new().lock(engine.name(key).lock());
+        let query = Query::new().lock(self.lock.id());
         let mut end = None;
-        let mut unchecked = None;
         loop {
             if self.state.is_none() {
-                unchecked = self.start(engine, key).await?;
+                self.start(kind, snapshots).await?;
                 end = None;
             }
             let page = self.cursor.history_options().partial().after(self.cursor.mark);
             let page = end.into_iter().fold(page, HistoryOptions::upto);
-            let history = engine.client.history_with(self.partition, &query, page).await;
+            let history = kind.client.history_with(self.partition, &query, page).await;
             if matches!(history, Err(FeedError::Trimmed { .. }))
-                && self.fall_back(engine, key, unchecked.take()).await?
+                && self.fall_back(kind, snapshots).await?
             {
                 end = None;
                 continue;
             }
             let history = history?;
-            self.apply(engine, key, &history.transactions).await?;
+            self.apply(kind, &history.transactions).await?;
             if self.state.is_some() {
                 self.cursor.mark = history.mark;
                 end = Some(history.newest);
@@ -88,42 +115,37 @@ impl<M: Model> Known<M> {
         }
     }
 
-    /// Starts from the newest usable snapshot, or else from the initial state. Returns a newer, unchecked snapshot.
+    /// Starts from the newest usable snapshot, or else from the initial state.
     async fn start(
         &mut self,
-        engine: &Engine<M>,
-        key: &str,
-    ) -> Result<Option<Transaction>, EntityError> {
-        let mut unchecked = None;
-        if let Some(snapshots) = &engine.snapshots {
-            let search = snapshots.search(engine, self.partition, key, &self.cursor).await?;
+        kind: &Kind,
+        snapshots: Option<&Snapshots>,
+    ) -> Result<(), EntityError> {
+        if let Some(snapshots) = snapshots {
+            let search = snapshots.search(kind, self.partition, &self.key, &self.cursor).await?;
             self.has_ignored_snapshot = search.has_ignored_one;
-            unchecked = search.unchecked;
             search.restored.into_iter().for_each(|restored| self.adopt(restored));
         }
         if self.state.is_none() {
-            self.state = Some(engine.model.initial().await?);
+            self.state = Some(kind.model.initial().await?);
         }
-        Ok(unchecked)
+        Ok(())
     }
 
-    /// Skips a trimmed part of the history with an unchecked snapshot. Returns `false` if there is no usable one.
+    /// Skips a trimmed part of the history with a snapshot that is otherwise ignored. Returns `false` if there is none.
     async fn fall_back(
         &mut self,
-        engine: &Engine<M>,
-        key: &str,
-        unchecked: Option<Transaction>,
+        kind: &Kind,
+        snapshots: Option<&Snapshots>,
     ) -> Result<bool, EntityError> {
-        let (Some(snapshots), Some(snapshot)) = (&engine.snapshots, unchecked) else {
-            return Ok(false);
-        };
-        let options = self.cursor.history_options();
-        let restored = snapshots.restore_unchecked(engine, key, &snapshot, options).await?;
+        let Some(snapshots) = snapshots else { return Ok(false) };
+        let restored = snapshots.last_resort(kind, self.partition, &self.key, &self.cursor).await?;
         Ok(restored.map(|restored| self.adopt(restored)).is_some())
     }
 
-    fn adopt(&mut self, Restored { state, mark, snapshot_bytes }: Restored<M>) {
+    fn adopt(&mut self, Restored { state, mark, snapshot_bytes }: Restored) {
         self.state = Some(state);
+        self.placement.has_changes = true;
         self.cursor.changed(mark, 0);
         self.cursor.snapshot_bytes = snapshot_bytes;
     }
@@ -131,65 +153,104 @@ impl<M: Model> Known<M> {
     /// Applies what the entity's watch has seen.
     pub(super) async fn follow(
         &mut self,
-        engine: &Engine<M>,
-        key: &str,
+        kind: &Kind,
         changed: Changed,
         feed: FeedPlace,
     ) -> Result<(), EntityError> {
-        match self.cursor.follows(feed, changed.missed, engine.planted) {
-            true => self.apply(engine, key, &changed.kept).await,
-            false => Ok(()),
+        match self.cursor.follows(feed, changed.missed, kind.planted) {
+            true if !changed.kept.is_empty() => Box::pin(self.apply(kind, &changed.kept)).await,
+            _ => Ok(()),
         }
     }
 
     /// Applies the next transactions, or drops the state if a repair has changed the entity's past.
     async fn apply(
         &mut self,
-        engine: &Engine<M>,
-        key: &str,
+        kind: &Kind,
         transactions: &[Transaction],
     ) -> Result<(), EntityError> {
-        let name = engine.name(key);
-        let Advance { changes, origins, mut obstacle } =
-            self.cursor.advance(name, transactions, engine.has_read_model, engine.planted);
-        if !changes.is_empty()
-            && let Some(Rejected { index, reason }) =
-                engine.model.apply(self.state.as_mut(), &changes).await?
-        {
-            obstacle = Some((origins[index], reason));
-        }
-        let Some((id, reason)) = obstacle else { return Ok(()) };
+        let name = kind.name(&self.key);
+        let rule =
+            rule_for(&kind.client, name, transactions, self.cursor.history_options()).await?;
+        let Advance { changes, origins, obstacle } =
+            self.cursor.advance(name, transactions, rule, kind.has_read_model, kind.planted);
+        self.placement.has_changes |= !changes.is_empty();
+        let rejected = self.apply_changes(kind, &changes, &origins).await?;
+        let Some((id, reason)) = rejected.or(obstacle) else { return Ok(()) };
+        let name = kind.name(&self.key);
         self.state = None;
-        let repairs = engine
-            .client
-            .history_with(self.partition, &name.repairs(), self.cursor.history_options())
-            .await?;
+        let query = name.repairs();
+        let repairs = Box::pin(kind.client.history_with(
+            self.partition,
+            &query,
+            self.cursor.history_options(),
+        ))
+        .await?;
         match self.cursor.restart(name, &repairs.transactions) {
             true => Ok(()),
             false => Err(EntityError::Unreadable { partition: self.partition, id, reason }),
         }
     }
 
+    /// Returns the transaction of the first change that is rejected, and why. Changes are decoded strictly first, so the
+    /// rule is read only for a history that has a violation.
+    async fn apply_changes(
+        &mut self,
+        kind: &Kind,
+        changes: &[Bytes],
+        origins: &[TransactionId],
+    ) -> Result<Option<(TransactionId, String)>, EntityError> {
+        let mut is_strict = !kind.planted.has(ClientBug::EntityAppliesInPart);
+        let (mut start, mut end) = (0, changes.len());
+        while start < end {
+            let applying =
+                kind.model.apply(self.state.as_mut(), &changes[start..end], None, is_strict);
+            let Some(Rejected { index, reason, was_decoded }) = applying.await? else {
+                (start, end, is_strict) = (end, changes.len(), true);
+                continue;
+            };
+            start += index;
+            end = start;
+            if is_strict && !was_decoded {
+                let options = self.cursor.history_options();
+                let rule =
+                    Box::pin(read_rule(&kind.client, self.partition, &kind.text, options)).await?;
+                let is_exempt = |id: &&TransactionId| !rule.is_strict(self.cursor.source_of(**id));
+                end += origins[start..].iter().take_while(is_exempt).count();
+                is_strict = false;
+            }
+            if start == end {
+                return Ok(Some((origins[start], reason)));
+            }
+        }
+        Ok(None)
+    }
+
     /// Appends a snapshot if one is due. Nobody waits for the append, and nothing depends on it.
-    pub(super) async fn save(&mut self, engine: &Engine<M>, key: &str) {
-        if let Some(snapshots) = &engine.snapshots
+    pub(super) async fn save(&mut self, kind: &Kind, snapshots: Option<&Snapshots>) {
+        if let Some(snapshots) = snapshots
+            && !self.placement.is_new()
             && self.cursor.take_snapshot_turn()
         {
             let writing = snapshots.write(
-                engine,
+                kind,
                 self.partition,
-                key,
+                &self.key,
                 self.current(),
                 self.cursor.changed_at,
             );
-            self.cursor.snapshot_bytes = writing.await;
+            self.cursor.snapshot_bytes = Box::pin(writing).await;
         }
     }
 
     /// Replaces a snapshot that loading has ignored, so that an entity which is only read does not stay slow to load.
-    pub(super) async fn replace_ignored_snapshot(&mut self, engine: &Engine<M>, key: &str) {
+    pub(super) async fn replace_ignored_snapshot(
+        &mut self,
+        kind: &Kind,
+        snapshots: Option<&Snapshots>,
+    ) {
         if std::mem::take(&mut self.has_ignored_snapshot) {
-            self.save(engine, key).await;
+            self.save(kind, snapshots).await;
         }
     }
 }

@@ -1,22 +1,35 @@
 //! Holds the decisions on entities that a job has made, until they are appended with the job's completion.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use waltz_entities::{Job, JobId};
+use waltz_protocol::codec::hash::stable_hash;
 use waltz_protocol::id::{ClientId, Mark, PartitionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 
-use super::EntityError;
-use super::attachments::Subject;
+use super::error::EntityError;
+use super::subject::Subject;
+use crate::connection::client::Client;
 use crate::values::context::AppendRequest;
 
 /// The decisions of one attempt at a job.
-#[derive(Debug)]
 pub struct Staging {
+    id: JobId,
     client: ClientId,
     partition: PartitionId,
-    /// `None` once the attempt has ended.
-    staged: Mutex<Option<Staged>>,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// `None` once the handler or the final decision has returned.
+    staged: Option<Staged>,
+    conflicts: u32,
+    /// Whether the final decision has been executed.
+    was_reopened: bool,
+    /// Frees the entities that the job keeps.
+    on_end: Option<Box<dyn FnOnce() + Send>>,
 }
 
 #[derive(Debug, Default)]
@@ -30,26 +43,51 @@ pub(crate) struct Staged {
     changed: Vec<PartitionLocalLock>,
 }
 
+/// The attempt's own reference to its decisions. Dropping it refuses all later ones, and frees the job's entities for
+/// other calls. So it has to be kept until the job's result is committed or discarded.
+pub(crate) struct OpenStaging(pub(crate) Arc<Staging>);
+
 #[cfg_attr(not(feature = "workers"), expect(dead_code, reason = "only jobs stage decisions"))]
-impl Staging {
-    pub(crate) fn new(client: ClientId, partition: PartitionId) -> Self {
-        Self { client, partition, staged: Mutex::new(Some(Staged::default())) }
+impl OpenStaging {
+    /// `job` is the id that all attempts of the job have. `conflicts` counts those of the earlier attempts.
+    pub(crate) fn new(client: &Client, partition: PartitionId, job: &str, conflicts: u32) -> Self {
+        let id = JobId(stable_hash(job.bytes()));
+        let state =
+            State { staged: Some(Staged::default()), conflicts, was_reopened: false, on_end: None };
+        Self(Arc::new(Staging { id, client: client.id(), partition, state: Mutex::new(state) }))
+    }
+
+    /// Leaves the job's entities to its next attempt, or else to the end of their lease.
+    pub(crate) fn keep_entities(self) {
+        self.0.state().on_end = None;
     }
 
     /// Returns what was staged, and refuses all later decisions.
     pub(crate) fn close(&self) -> Staged {
-        self.staged().take().unwrap_or_default()
+        self.0.state().staged.take().unwrap_or_default()
     }
 
-    /// Starts with nothing staged, for an execution of the job's final decision.
+    /// Starts with nothing staged, for an execution of the job's final decision. Each further one follows a conflict.
     pub(crate) fn reopen(&self) {
-        *self.staged() = Some(Staged::default());
+        let state = &mut *self.0.state();
+        state.staged = Some(Staged::default());
+        state.conflicts += u32::from(std::mem::replace(&mut state.was_reopened, true));
+    }
+}
+
+impl Drop for OpenStaging {
+    fn drop(&mut self) {
+        let mut state = self.0.state();
+        state.staged = None;
+        let on_end = state.on_end.take();
+        drop(state);
+        on_end.into_iter().for_each(|free| free());
     }
 }
 
 impl Staging {
-    fn staged(&self) -> MutexGuard<'_, Option<Staged>> {
-        self.staged.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that an entity can share an atomic group with the job.
@@ -72,32 +110,68 @@ impl Staging {
         Ok(())
     }
 
+    /// Describes the job for a call. `on_end` is called when the attempt has ended.
+    pub(super) fn begin_call(&self, on_end: impl FnOnce(JobId) + Send + 'static) -> Job {
+        let id = self.id;
+        let mut state = self.state();
+        state.on_end = Some(Box::new(move || on_end(id)));
+        Job { id, conflicts: state.conflicts }
+    }
+
+    /// Moves the earlier decisions to a later mark, if nothing in between outdates them. The job's result has one mark, so
+    /// any change of a further entity between two decisions would otherwise be a conflict.
+    pub(super) async fn advance(&self, client: &Client, upto: Mark) {
+        let described = |state: &State| {
+            let Staged { request, unless, at, .. } = state.staged.as_ref()?;
+            Some((
+                request.clone().unwrap_or_default().draft,
+                unless.clone(),
+                at.filter(|at| *at < upto)?,
+            ))
+        };
+        let before = described(&self.state());
+        let Some((draft, unless, at)) = &before else { return };
+        if client.has_conflict(self.partition, draft, unless.as_ref(), *at, upto).await == Ok(false)
+        {
+            let mut state = self.state();
+            // Another decision of the job may have been staged meanwhile.
+            if described(&state) == before {
+                state.staged.iter_mut().for_each(|staged| staged.at = Some(upto));
+            }
+        }
+    }
+
     /// Stages a decision. Even if the decision appends nothing, the job's result depends on the states that it has read.
     pub(super) fn add(
         &self,
         subject: &Subject,
         request: Option<AppendRequest>,
-        has_changes: bool,
+        changed: impl Iterator<Item = PartitionLocalLock>,
         unless: Option<Query>,
     ) -> Result<(), EntityError> {
-        let mut staged = self.staged();
-        let Some(staged) = &mut *staged else {
+        let Some(staged) = &mut self.state().staged else {
             let reason = "its job has ended; decide before the handler returns, or in the final decision of a client without trials";
             return Err(EntityError::Invalid(reason.to_owned()));
         };
         let is_changed = |lock| staged.changed.iter().any(|other| other.has_key_of(lock));
-        if let Some(index) = subject.locks().position(is_changed) {
+        if let Some(member) = subject.members.iter().find(|member| is_changed(member.lock)) {
             return Err(EntityError::Invalid(format!(
                 "its job has already changed {:?}, and it would not see those changes; make one decision of both",
-                subject.keys[index]
+                member.key
             )));
         }
-        staged.changed.extend(subject.locks().filter(|_| has_changes));
-        let entities = subject.locks().map(|lock| Query::new().lock(lock));
+        staged.changed.extend(changed);
+        let entities = subject.members.iter().map(|member| Query::new().lock(member.lock));
         staged.unless = entities.chain(unless).chain(staged.unless.take()).reduce(Query::or);
         let requests = staged.request.take().into_iter().chain(request);
         staged.request = requests.reduce(AppendRequest::followed_by);
         staged.at = staged.at.into_iter().chain([subject.at]).min();
         Ok(())
+    }
+}
+
+impl fmt::Debug for Staging {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Staging").field("partition", &self.partition).finish_non_exhaustive()
     }
 }

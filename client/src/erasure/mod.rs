@@ -63,6 +63,9 @@ const LONGEST_ID: usize = 256;
 const UNHANDLED_ERASURES: &str = "`decrypt` is refused, because nothing would erase the decrypted values in this client's \
     database. Declare the event \"waltz-erased\", and delete the person's values when `apply` gets it. If the database \
     stores only encrypted values, declare \"waltz-erased:ignored\"";
+const READ_MODEL_IGNORES_ERASURES: &str = "`decrypt` is refused, because nothing would erase the decrypted values in this \
+    client's read model. Give the read model a function for erasures (`erase=` in Python, `onErasure` in Java, `on_erasure` in \
+    Rust) that blanks the person's values. If its tables hold no decrypted value, that function can do nothing";
 
 /// Why a call of a [`Vault`] failed. Every call can be repeated safely.
 #[derive(Debug, Error)]
@@ -223,7 +226,10 @@ impl<S: KeyStore> Vault<S> {
         encrypted: &[Option<impl AsRef<str>>],
     ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
         if self.client.shared.events.get().is_some_and(|events| !events.names_erasures()) {
-            return Err(VaultError::Invalid(UNHANDLED_ERASURES.to_owned()));
+            let is_read_model = !self.client.shared.read_model_kinds().is_empty();
+            let refusal =
+                if is_read_model { READ_MODEL_IGNORES_ERASURES } else { UNHANDLED_ERASURES };
+            return Err(VaultError::Invalid(refusal.to_owned()));
         }
         let tokens = validate(encrypted, |text| {
             let Some(text) = text else { return Ok(None) };

@@ -8,34 +8,22 @@ use waltz_protocol::query::Query;
 
 use super::format::{Doubt, Prepared};
 use crate::connection::client::Client;
-use crate::entities::format::{CHANGES, LAYOUT, Layout, may_change};
+use crate::entities::format::{CHANGES, LAYOUT, may_change};
+use crate::entities::layout::{RecordedLayout, newest_layouts};
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
 use crate::values::partitioning::partition_of;
 
-#[derive(Debug)]
-struct Placement {
-    partitions: u32,
-    /// Whether the layout's example key is its own home. Only the application knows any other `home` function.
-    is_by_key: bool,
-}
-
 /// The kinds of entities whose layouts the log records.
 #[derive(Debug)]
-pub(super) struct EntityKinds(BTreeMap<String, Placement>);
+pub(super) struct EntityKinds(BTreeMap<String, RecordedLayout>);
 
 impl EntityKinds {
     pub(super) async fn read(client: &Client) -> Result<Self, FeedError> {
         let query = Query::new().event(LAYOUT);
         let history =
             client.retained_history(PartitionId(0), &query, HistoryOptions::new()).await?;
-        let kinds = history.transactions.iter().filter_map(|record| {
-            let Layout { partitions, example } =
-                Layout::read(record).filter(|it| it.partitions > 0)?;
-            let is_by_key = example.is_some_and(|(key, home)| key == home);
-            Some((record.label("kind")?.to_owned(), Placement { partitions, is_by_key }))
-        });
-        Ok(Self(kinds.collect()))
+        Ok(Self(newest_layouts(&history.transactions)))
     }
 
     /// Explains why the row's entity would not find it. Locks are hashes, so the entity's key is taken from the label
@@ -51,7 +39,15 @@ impl EntityKinds {
         let kinds = self.0.keys().map(String::as_str).chain(labelled.and(event));
         kinds.filter(|kind| may_change(kind, draft.labels.get(CHANGES))).find_map(|kind| {
             let reason = if has_lock(LockId::keyed(kind, key.as_bytes())) {
-                self.0.get(kind)?.objection(key, row.partition)?
+                let layout = self.0.get(kind)?;
+                if labelled.is_none() && event != Some(kind) && draft.labels.get(CHANGES).is_none() {
+                    let reason = format!(
+                        "it changes the lock of the {kind} entity {key:?} without saying what it is; give it the \
+                         label `key.0` if it is a change, and otherwise `{CHANGES}=none`"
+                    );
+                    return Some(Doubt { reason, may_be_intended: false });
+                }
+                objection(layout, key, row.partition)?
             } else if key.parse().is_ok_and(|number| has_lock(LockId::new(kind, number))) {
                 format!("its lock has the number {key}, and the keys of entities are texts")
             } else if event == Some(kind) && has_no_locks {
@@ -66,12 +62,12 @@ impl EntityKinds {
     }
 }
 
-impl Placement {
-    fn objection(&self, key: &str, PartitionId(named): PartitionId) -> Option<String> {
-        let partitions = self.partitions;
-        let PartitionId(home) = partition_of(key, self.partitions);
-        (named >= partitions || self.is_by_key && named != home).then(|| {
-            format!("it names partition {named} instead of `partition_of(home, {partitions})`")
-        })
-    }
+fn objection(layout: &RecordedLayout, key: &str, named: PartitionId) -> Option<String> {
+    let partitions = layout.partitions;
+    // If the home is not recorded, it is taken to be the whole key if that holds for the example.
+    let is_by_key = layout.example.as_ref().is_some_and(|(key, home)| key == home);
+    let right = layout.partition_of(key).or(is_by_key.then(|| partition_of(key, partitions)));
+    (named.0 >= partitions || right.is_some_and(|right| right != named)).then(|| {
+        format!("it names partition {named} instead of `partition_of(home, {partitions})`")
+    })
 }

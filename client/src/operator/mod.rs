@@ -10,6 +10,17 @@ mod requests;
 #[doc(hidden)]
 pub mod tools;
 
+/// Reads, changes and repairs entities without the application's code. `waltz entity` and HTTP are built on it.
+#[cfg(feature = "json")]
+pub mod entities {
+    pub use crate::entities::inspect::{
+        Appended, ChangeCursor, ChangeEntry, ChangePage, EntityId, InspectError, Inspector,
+        KeyCursor, KeyOptions, KeyPage, MAX_PAGE, PageOptions, RecordedLayout, Repair, Write,
+    };
+    #[cfg(feature = "workers")]
+    pub use crate::workers::entity_jobs::EntityJobs;
+}
+
 pub use waltz_protocol::access::Role;
 pub use waltz_protocol::cluster::{
     ArchiveHold, Cluster, CopyStep, HoldsChange, Locality, Log, LogChange, LogHolds, LogSettings,

@@ -47,6 +47,8 @@ use std::time::Duration;
 use clock::{TestClock, TestTimer};
 pub use computing::{Draft, execute};
 use disk::{TestDisk, TestJournal};
+#[doc(hidden)]
+pub use network::Traffic;
 use network::{Network, TestNet};
 use tokio::task::JoinHandle;
 
@@ -84,6 +86,8 @@ pub struct TestClusterConfig {
     pub partitions: u32,
     /// The one-way network latency. Zero by default.
     pub latency: Duration,
+    /// The maximum size of a record or an atomic group in bytes, like `--max-record` of a node. 1 MiB by default.
+    pub max_record: u32,
     /// The seed for all randomness and for the cluster's key. The default is the environment variable
     /// `WALTZ_TEST_SEED`, or a random number if that is not set.
     pub seed: u64,
@@ -93,7 +97,8 @@ impl Default for TestClusterConfig {
     fn default() -> Self {
         let seed = std::env::var(SEED_VARIABLE).ok().and_then(|seed| seed.parse().ok());
         let seed = seed.unwrap_or_else(fresh_seed);
-        Self { nodes: 1, replicas: 1, partitions: 1, latency: Duration::ZERO, seed }
+        let max_record = Limits::default().record;
+        Self { nodes: 1, replicas: 1, partitions: 1, latency: Duration::ZERO, max_record, seed }
     }
 }
 
@@ -142,7 +147,7 @@ impl TestCluster {
     /// # Panics
     /// Outside of a tokio runtime that has time enabled.
     pub fn start_with(config: TestClusterConfig) -> Result<Self, ControllerConfigError> {
-        let TestClusterConfig { nodes, replicas, partitions, latency, seed } = config;
+        let TestClusterConfig { nodes, replicas, partitions, latency, seed, .. } = config;
         let controller = ControllerConfig::new(partitions, replicas, nodes)?;
         let disks = (1..=nodes).map(|node| (NodeId(node), TestDisk::default())).collect();
         let cluster = Self {
@@ -201,8 +206,22 @@ impl TestCluster {
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
     ) -> Result<Client, ConnectError> {
+        self.connect_with_delay(Duration::ZERO, config, callbacks).await
+    }
+
+    /// Like [`Self::connect`], for a client that is further away than the others: each of its round trips takes `delay`
+    /// longer.
+    ///
+    /// # Errors
+    /// As for [`Self::connect`].
+    pub async fn connect_with_delay(
+        &self,
+        delay: Duration,
+        config: ClientConfig,
+        callbacks: impl ClientCallbacks,
+    ) -> Result<Client, ConnectError> {
         let check = self.has_checks.then(|| callbacks.closing_check()).flatten();
-        let client = Client::connect_on(self.runtime(), config, callbacks).await?;
+        let client = Client::connect_on(self.delayed_runtime(delay), config, callbacks).await?;
         if let Some(Ok(check)) = check.map(|check| check.downcast::<ClosingCheck>()) {
             let (network, nodes) = (self.network.clone(), self.config.nodes);
             let check = ClosingCheck::new(move |client| async move {
@@ -228,9 +247,19 @@ impl TestCluster {
 
     /// What its clients run on.
     pub(crate) fn runtime(&self) -> impl Runtime + use<> {
+        self.delayed_runtime(Duration::ZERO)
+    }
+
+    fn delayed_runtime(&self, delay: Duration) -> TestRuntime {
         let network = self.network.clone();
         let tokio = TokioRuntime::current();
-        TestRuntime { network, tokio, clock: self.clock.clone() }
+        TestRuntime { network, tokio, clock: self.clock.clone(), delay }
+    }
+
+    /// Returns what all clients have asked of the nodes so far, for Waltz's own tests of costs.
+    #[doc(hidden)]
+    pub fn traffic(&self) -> Traffic {
+        self.network.traffic()
     }
 
     /// Drops the next `appends` appends of any client. Contexts are executed again, and appends without retries fail.
@@ -319,13 +348,13 @@ impl TestCluster {
 
     /// One life of a node.
     fn live(&self, node: NodeId, disk: TestDisk) -> impl Future<Output = ()> + Send + use<> {
-        let limits = Limits::default();
+        let limits = Limits { record: self.config.max_record, ..Limits::default() };
         let cluster = ClusterKey(self.config.seed);
         let coordinator = match node {
             NodeId(1) => CoordinatorAt::Here(self.controller),
             _ => CoordinatorAt::Remote(vec![address(NodeId(1))]),
         };
-        let config = NodeConfig::new(node, cluster, address(node), coordinator);
+        let config = NodeConfig::new(node, cluster, address(node), coordinator).with_limits(limits);
         let journal = JournalConfig {
             cluster,
             node,
@@ -402,6 +431,8 @@ struct TestRuntime {
     network: Network,
     tokio: TokioRuntime,
     clock: TestClock,
+    /// How much later than the network's latency frames reach this client.
+    delay: Duration,
 }
 
 impl Runtime for TestRuntime {
@@ -413,7 +444,7 @@ impl Runtime for TestRuntime {
     }
 
     fn net(&self) -> TestNet {
-        self.network.dialer()
+        self.network.dialer(self.delay)
     }
 
     fn timer(&self) -> TestTimer {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep_until};
 use waltz_core::io::{Address, ConnectionId};
 use waltz_core::time::Random;
-use waltz_core::wire::Frame;
+use waltz_core::wire::{Frame, Message};
 use waltz_runtime::{Net, NetEvent};
 
 use super::faults::{Faults, Passed};
@@ -22,6 +22,17 @@ pub(super) struct Process(u64);
 
 /// One end of a connection.
 pub(super) type End = (Process, ConnectionId);
+
+/// Counts what the clients of a test cluster have asked of its nodes.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Traffic {
+    /// The connections that clients have opened.
+    pub connections: u64,
+    /// The frames that clients have sent, without pings and pongs.
+    pub requests: u64,
+    /// The size of the records that nodes have sent to clients.
+    pub record_bytes: u64,
+}
 
 /// All connections; clones share them.
 #[derive(Clone)]
@@ -37,6 +48,7 @@ struct State {
     faults: Faults,
     processes: u64,
     accepted: u64,
+    traffic: Traffic,
 }
 
 /// What is on its way to a process, by when it comes.
@@ -44,6 +56,8 @@ struct State {
 struct Inbox {
     events: VecDeque<(Instant, NetEvent)>,
     waker: Option<Waker>,
+    /// Adds to the network's latency.
+    delay: Duration,
 }
 
 impl Network {
@@ -57,27 +71,32 @@ impl Network {
             faults: Faults::default(),
             processes: 0,
             accepted: 0,
+            traffic: Traffic::default(),
         })))
     }
 
-    /// The connections of a new process that only dials.
-    pub(super) fn dialer(&self) -> TestNet {
+    /// The connections of a new process that only dials. Everything reaches that process `delay` later.
+    pub(super) fn dialer(&self, delay: Duration) -> TestNet {
         let mut state = self.lock();
         state.processes += 1;
         let process = Process(state.processes);
-        state.inboxes.insert(process, Inbox::default());
+        state.inboxes.insert(process, Inbox { delay, ..Inbox::default() });
         TestNet { network: self.clone(), process, alarm: None }
     }
 
     /// The connections of a new process that listens as well.
     pub(super) fn listener(&self, address: Address) -> TestNet {
-        let net = self.dialer();
+        let net = self.dialer(Duration::ZERO);
         self.lock().listeners.insert(address, net.process);
         net
     }
 
     pub(super) fn random(&self) -> u64 {
         self.lock().random.bits()
+    }
+
+    pub(super) fn traffic(&self) -> Traffic {
+        self.lock().traffic
     }
 
     pub(super) fn set_latency(&self, latency: Duration) {
@@ -138,6 +157,7 @@ impl State {
             let reason = "connection refused".to_owned();
             return self.deliver(end.0, NetEvent::Refused { conn: end.1, reason });
         };
+        self.traffic.connections += u64::from(self.is_client(end));
         self.accepted += 1;
         let other = (listener, ConnectionId::accepted(self.accepted));
         self.ends.extend([(end, Some(other)), (other, Some(end))]);
@@ -149,6 +169,8 @@ impl State {
     fn send(&mut self, from: End, frame: Frame) {
         let Some(to) = self.ends.get(&from).copied().flatten() else { return };
         if self.is_client(from) {
+            let is_idle = matches!(Message::decode(&frame.head), Ok(Message::Ping | Message::Pong));
+            self.traffic.requests += u64::from(!is_idle);
             let Passed { frame, replies } = self.faults.on_request(frame, &mut self.random);
             for reply in replies {
                 self.receive(from, reply);
@@ -157,6 +179,9 @@ impl State {
                 self.receive(to, frame);
             }
         } else if let Some(frame) = self.faults.on_reply(to, frame) {
+            if self.is_client(to) {
+                self.traffic.record_bytes += frame.payload.len() as u64;
+            }
             self.receive(to, frame);
         }
     }
@@ -179,7 +204,7 @@ impl State {
     fn deliver(&mut self, to: Process, event: NetEvent) {
         let Some(inbox) = self.inboxes.get_mut(&to) else { return };
         let last = inbox.events.back().map(|(due, _)| *due);
-        let due = Instant::now() + self.latency;
+        let due = Instant::now() + self.latency + inbox.delay;
         inbox.events.push_back((last.map_or(due, |last| last.max(due)), event));
         if let Some(waker) = inbox.waker.take() {
             waker.wake();

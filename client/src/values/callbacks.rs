@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::future::Future;
 
+use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, FeedStart, Fingerprint, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
@@ -186,6 +187,12 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// for it, and runs entities on a connection that does not wait for the database. Database integrations implement
     /// this, and callbacks that wrap one have to forward it.
     fn read_model_kinds(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns the changes that the settings of a read model leave out of it. Callbacks that wrap one have to forward this.
+    #[doc(hidden)]
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
         Vec::new()
     }
 

@@ -6,28 +6,42 @@ waltz_protocol::planted_bugs! {
     IgnoreDigests,
     /// A client does not search for an earlier attempt of a named request.
     SkipRequestSearch,
+    /// A lookup joins a shared search that was already sent without its query.
+    JoinSentSearch,
+    /// A shared search that has reached its limit of matches counts as complete.
+    TrustCutSharedSearch,
     /// An entity applies the changes of another key whose lock has the same hash.
     EntityByLockAlone,
     /// A cached entity is used although the client's feed has left out one of its changes.
     EntityIgnoresGap,
-    /// A decision without changes is answered from the cache, without asking for the log's end.
-    EntityReadsStale,
     /// Entities are used with another number of partitions than the log records.
     EntityIgnoresLayout,
+    /// An entity whose home is not recorded is created without a record of its place.
+    EntityLeavesNoPlace,
+    /// An entity whose home is not recorded counts as new if it has no place, although another partition has its changes.
+    EntitySearchesOnlyPlace,
+    /// An append without an entity's code compares the versions only before its first conflict.
+    InspectorTrustsOldVersion,
+    /// A later page of an entity's changes resolves repairs that are newer than its version.
+    InspectorResolvesNewerRepair,
     /// An instance that could read a transaction keeps its changes after a repair has replaced them.
     EntityIgnoresRepair,
-    /// A decision on an entity reports that nothing was appended, although its timeout has passed during its append.
-    EntityTimeoutHidesAppend,
-    /// A decision without changes is answered before the changes that it has seen are committed.
-    EntityAnswersEarly,
-    /// A round's append does not check the entities that only its decisions without changes have read.
-    EntityReadsUnlocked,
+    /// An entity applies a transaction that is only tagged with its key, although changes have to be declared.
+    EntityAppliesTag,
+    /// An entity applies a change although its type lacks one of the change's fields.
+    EntityAppliesInPart,
     /// A change without a key is repaired again while the read model still reports its stall.
     EntityRepairsTwice,
     /// A read model does not look ahead for the repairs of the changes that it applies.
     ReadModelIgnoresRepairs,
     /// A read model passes a change that does not name its key, as if it belonged to another application.
     ReadModelMissesUnnamedChange,
+    /// A read model passes an erasure like a transaction of another application.
+    ReadModelDropsErasures,
+    /// A read model that has to skip one change skips all changes of its transaction.
+    ReadModelSkipsOtherChanges,
+    /// A change that only the read model refuses can't be repaired.
+    RepairIgnoresReadModel,
     /// A key store is used without replaying the erasures that it lacks.
     SkipErasureReplay,
     /// A key store from before a restore is used although erasures that it lacks were trimmed.
@@ -40,7 +54,7 @@ waltz_protocol::planted_bugs! {
     SkipUnexpiredNames,
     /// A client refuses a request name because of holds that the coordinator has not confirmed.
     TrustStaleNameHolds,
-    /// A decision on an entity that shares a transaction with earlier ones loses what it has attached.
+    /// A decision on an entity that shares a round with earlier ones loses what it has attached.
     EntityDropsAttachments,
     /// A vault uses keys that it has read before it replayed the erasures of their persons.
     KeepKeysAfterReplay,

@@ -12,6 +12,8 @@ use waltz_protocol::id::TransactionId;
 const MAX_ERROR_BYTES: usize = 500;
 const OPENING: &str = " [remedy: ";
 const SKIP: &str = "add to WALTZ_SKIP_TRANSACTIONS: ";
+const REPAIR: &str = "repair transaction ";
+const OR: &str = ", or ";
 const HANDLE: &str = "apply has to handle erasures and repairs";
 
 /// What an operator can do about a transaction that `apply` fails for. It displays as the full advice.
@@ -22,6 +24,26 @@ pub enum Remedy {
     Skip(String),
     /// The transaction is an erasure or a repair.
     Handle,
+    /// A read model refuses a change of an entity. Repair that, or skip it.
+    Repair {
+        /// The transaction that has the change.
+        id: TransactionId,
+        /// The value that skips the change, or all of its atomic group if the change is not known.
+        skip: Option<String>,
+    },
+}
+
+/// Whether a value of the transactions to skip names a single change.
+pub(crate) fn names_change(value: &str) -> bool {
+    value.matches('/').count() == 2
+}
+
+/// Whether a value has no character that a shell would interpret, and names the stalled transaction `id`. A change may also
+/// be in a later member of its atomic group, or in a repair.
+fn fits_stall(value: &str, id: TransactionId) -> bool {
+    let is_plain = value.chars().all(|it| it.is_ascii_hexdigit() || "/-@".contains(it));
+    let first = value.split(['/', '-', '@']).nth(1).and_then(|first| first.parse::<u64>().ok());
+    is_plain && first.is_some_and(|first| first == id.0 || (first > id.0 && names_change(value)))
 }
 
 impl Remedy {
@@ -38,6 +60,10 @@ impl Remedy {
         let suffix = match self {
             Self::Skip(value) => format!("{OPENING}{SKIP}{value}]"),
             Self::Handle => format!("{OPENING}{HANDLE}]"),
+            Self::Repair { id, skip: None } => format!("{OPENING}{REPAIR}{id}]"),
+            Self::Repair { id, skip: Some(value) } => {
+                format!("{OPENING}{REPAIR}{id}{OR}{SKIP}{value}]")
+            }
         };
         let room = MAX_ERROR_BYTES.saturating_sub(suffix.len());
         if error.len() <= room {
@@ -49,18 +75,22 @@ impl Remedy {
 
     /// Splits the error of a stall at the transaction `id` into the application's own text and the remedy.
     ///
-    /// An error may quote data that looks like a suffix. So a value counts only if it names the stalled transaction, and
-    /// has no character that a shell would interpret.
+    /// An error may quote data that looks like a suffix. So a value counts only if it fits the stalled transaction.
     pub fn split_off(error: &str, id: TransactionId) -> Option<(&str, Self)> {
         let (own, suffix) = error.strip_suffix(']')?.rsplit_once(OPENING)?;
-        let remedy = match suffix {
-            HANDLE => Self::Handle,
-            _ => {
-                let value = suffix.strip_prefix(SKIP)?;
-                let is_plain = value.chars().all(|it| it.is_ascii_hexdigit() || "/-@".contains(it));
-                let first = value.split(['/', '-', '@']).nth(1)?;
-                (is_plain && first.parse() == Ok(id.0)).then(|| Self::Skip(value.to_owned()))?
+        let value_in = |text: &str| {
+            text.strip_prefix(SKIP).filter(|value| fits_stall(value, id)).map(str::to_owned)
+        };
+        let remedy = match suffix.strip_prefix(REPAIR) {
+            Some(rest) => {
+                let (failed, skip) = match rest.split_once(OR) {
+                    Some((failed, skip)) => (failed, Some(value_in(skip)?)),
+                    None => (rest, None),
+                };
+                Self::Repair { id: TransactionId(failed.parse().ok()?), skip }
             }
+            None if suffix == HANDLE => Self::Handle,
+            None => Self::Skip(value_in(suffix)?),
         };
         Some((own, remedy))
     }
@@ -80,6 +110,28 @@ impl fmt::Display for Remedy {
                     f.write_str(
                         " This value skips a whole atomic group. Look at all its transactions first: a worker commits \
                          the results of several jobs as one group.",
+                    )?;
+                }
+                Ok(())
+            }
+            Self::Repair { id, skip } => {
+                write!(
+                    f,
+                    "If the read model's function or its tables are wrong or outdated, correct them, and it continues. If the \
+                     change is wrong, call `repair` with its entity's key and transaction {id}, in a client that has this read \
+                     model. That replaces all changes of the entity in that transaction."
+                )?;
+                let Some(value) = skip else { return Ok(()) };
+                write!(
+                    f,
+                    " To keep the change in the entity and leave it out of the rows, restart the service with \
+                     WALTZ_SKIP_TRANSACTIONS={value} (if that variable is set, add the value after a comma). Keep the setting, \
+                     because rebuilds need it too."
+                )?;
+                if !names_change(value) {
+                    f.write_str(
+                        " It is not known which change has failed, so this value skips every change of the transaction and \
+                         of its atomic group. Look at them first: the decisions of several callers can share a transaction.",
                     )?;
                 }
                 Ok(())
@@ -121,13 +173,15 @@ mod tests {
     #[test]
     fn a_remedy_reaches_the_operator_after_an_error_of_any_length() {
         let skip = Remedy::Skip("0/17-19@9be1d04c77a2f618".to_owned());
-        for remedy in [skip, Remedy::Handle] {
+        let change = Some("0/18/3@9be1d04c77a2f618".to_owned());
+        let repairs = [change, None].map(|skip| Remedy::Repair { id: TransactionId(18), skip });
+        for remedy in [skip, Remedy::Handle].into_iter().chain(repairs) {
             for length in 0..300 {
                 let error = "é".repeat(length);
                 let text = reported(remedy.append_to(&error));
                 let (own, found) = Remedy::split_off(&text, ID).unwrap();
                 assert_eq!(found, remedy);
-                assert!(own == error || own.ends_with('…') && own.len() > 400, "{own}");
+                assert!(own == error || own.ends_with('…') && own.len() > 390, "{own}");
             }
         }
     }
@@ -136,10 +190,12 @@ mod tests {
     #[test]
     fn the_suffixes_are_pinned() {
         let skip = Remedy::Skip("0/17@9be1d04c77a2f618".to_owned());
-        let remedies = [skip, Remedy::Handle];
+        let repair = Remedy::Repair { id: ID, skip: Some("0/17/3@9be1d04c77a2f618".to_owned()) };
+        let remedies = [skip, Remedy::Handle, repair];
         let expected = [
             "no [remedy: add to WALTZ_SKIP_TRANSACTIONS: 0/17@9be1d04c77a2f618]",
             "no [remedy: apply has to handle erasures and repairs]",
+            "no [remedy: repair transaction 17, or add to WALTZ_SKIP_TRANSACTIONS: 0/17/3@9be1d04c77a2f618]",
         ];
         assert_eq!(remedies.map(|remedy| remedy.append_to("no")), expected);
     }

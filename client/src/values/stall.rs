@@ -7,7 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use thiserror::Error;
 use waltz_core_client::NotApplied;
-use waltz_protocol::id::{PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use crate::values::error::CallbackError;
 use crate::values::remedy::Remedy;
@@ -115,6 +115,9 @@ pub(crate) struct Stall {
     pub(crate) id: TransactionId,
     pub(crate) why: NotApplied,
     pub(crate) remedy: Option<Remedy>,
+    /// The newest repair whose changes a read model's failed batch had. A later one may end the stall.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities read it"))]
+    pub(crate) newest_repair: Mark,
 }
 
 impl Stalls {

@@ -72,6 +72,7 @@ pub(super) fn job_error(error: AttemptError) -> JobError {
         AttemptError::Conflict(rival) => JobError::Conflict(rival),
         AttemptError::Stale(error) => JobError::Stale(error),
         AttemptError::Refused(reason) => JobError::Refused(reason),
+        AttemptError::Unreadable(error) => JobError::Unreadable(error),
         AttemptError::InDoubt => JobError::InDoubt,
     }
 }
@@ -79,6 +80,7 @@ pub(super) fn job_error(error: AttemptError) -> JobError {
 pub(super) fn problem(partition: PartitionId, problem: Problem) -> WorkerError {
     match problem {
         Problem::Outdated(id) => WorkerError::Outdated { partition, id },
+        Problem::UnreadableChange(id) => WorkerError::UnreadableChange { partition, id },
         Problem::OldKey(id) => WorkerError::OldKey { partition, id },
         Problem::ClockStuck => WorkerError::ClockStuck(partition),
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, Once};
+use std::time::Duration;
 
 use futures_util::future::{Either, select};
 use tokio::sync::{Notify, OnceCell, Semaphore, oneshot};
@@ -13,6 +14,7 @@ use waltz_protocol::time::{Time, WallTime};
 use waltz_protocol::wire::job_errors::{JobErrorId, JobErrorReport};
 use waltz_workers::queue::Queue;
 use waltz_workers::queue::format::Name;
+use waltz_workers::results::{AttemptError, Discard};
 use waltz_workers::{
     AttemptId, AttemptInput, Effect, FeedPosition, Input, Io, PartitionInput, Reply, Report,
     WorkerMachine,
@@ -30,6 +32,8 @@ use crate::connection::telemetry::Count;
 
 /// The buffer for effects is reused, but gives back what a rare large step has added beyond this.
 const KEPT_EFFECTS: usize = 1024;
+/// Conflicts are normal for a busy entity, and their jobs run again. So only one in this time is logged as a warning.
+const CONFLICT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) type Answer = Result<(), JobError>;
 
@@ -40,6 +44,7 @@ pub(super) struct Engine {
     pub(super) log: Client,
     pub(super) started_at: WallTime,
     pub(super) missing_key_warning: Once,
+    conflict_warned_at: Mutex<Option<Time>>,
     /// It is set once the process has found that it may create the worker without a `start`.
     pub(super) start_check: OnceCell<()>,
     pub(super) options: WorkerOptions,
@@ -211,7 +216,13 @@ impl Drop for Reports<'_> {
                 }
                 Report::Discarded { job, why } => {
                     self.engine.client.shared.telemetry.add(Count::DiscardedResults, 1);
-                    tracing::warn!(worker, "job {number}/{job}: a result is discarded, {why}");
+                    let text = format!("job {number}/{job}: a result is discarded, {why}");
+                    let is_conflict = matches!(why, Discard::Error(AttemptError::Conflict(_)));
+                    if !is_conflict || self.engine.is_conflict_warning_due() {
+                        tracing::warn!(worker, "{text}");
+                    } else {
+                        tracing::info!(worker, "{text}");
+                    }
                 }
                 Report::Problem(problem) => {
                     self.engine.report(partition, convert::problem(partition, problem));
@@ -240,6 +251,7 @@ impl Engine {
             log: companion.map_or(&client, |companion| &companion.0).clone(),
             started_at: client.clock().wall_time(),
             missing_key_warning: Once::new(),
+            conflict_warned_at: Mutex::new(None),
             start_check: OnceCell::new(),
             name: Name::new(&options.name),
             registry: client.shared.extensions.get::<Registry>(),
@@ -300,10 +312,20 @@ impl Engine {
         self.state().machine.queue(partition).map(read)
     }
 
+    /// The client whose feed the handlers depend on. A worker that reads no rows does not depend on the application's.
+    pub(super) fn applier(&self) -> &Client {
+        if self.options.reads_rows { &self.client } else { &self.log }
+    }
+
+    /// The client that submits results and final decisions. Only the application's client can try them.
+    pub(super) fn submitter(&self) -> &Client {
+        if self.client.has_trials() { &self.client } else { self.applier() }
+    }
+
     /// How far the application has applied a partition. Read it under the lock: if the machine saw two readings out of
     /// order, it would conclude that the database has gone back.
     pub(super) fn application(&self, partition: PartitionId) -> FeedPosition {
-        convert::feed_position(self.client.shared.watches.place(partition))
+        convert::feed_position(self.applier().shared.watches.place(partition))
     }
 
     /// Notes an error that will be retried, and logs it unless it repeats the last one.
@@ -315,6 +337,16 @@ impl Engine {
             let now = state.now;
             state.problems.insert(partition, (error, now));
         });
+    }
+
+    fn is_conflict_warning_due(&self) -> bool {
+        let now = self.client.clock().now();
+        let mut warned_at = locked(&self.conflict_warned_at);
+        let is_due = warned_at.is_none_or(|then| now.since(then) >= CONFLICT_WARNING_INTERVAL);
+        if is_due {
+            *warned_at = Some(now);
+        }
+        is_due
     }
 
     pub(super) fn is_mounted(&self, partition: PartitionId) -> bool {

@@ -5,6 +5,7 @@ use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_workers::results::refusal_text;
 
 use super::registry::IsolatedJob;
+use crate::entities::EntityError;
 use crate::values::error::{
     AppendError, CallbackError, ClientError, FeedError, FetchError, OperateError,
 };
@@ -45,6 +46,18 @@ pub enum WorkerError {
         partition.0
     )]
     Outdated {
+        /// The partition.
+        partition: PartitionId,
+        /// The job's transaction.
+        id: TransactionId,
+    },
+    /// A job has met a change of an entity that this process can't read, and no process that can read it runs.
+    #[error(
+        "job {}/{id} waits, because this process can't read one of its changes; deploy the release that wrote the change. If \
+         no release can read it, repair the entity, or park and discard the job",
+        partition.0
+    )]
+    UnreadableChange {
         /// The partition.
         partition: PartitionId,
         /// The job's transaction.
@@ -118,7 +131,8 @@ impl From<IsolatedJob> for WorkerError {
 }
 
 /// Return this error from a job's handler or final decision, or pass it to [`Job::fail_with`](super::Job::fail_with), if
-/// no retry can help. The job is parked at once, and later jobs of its key wait for it.
+/// no retry can help. The job's attempts are then used up. Unless the worker
+/// [ends such jobs](super::Worker::run_with), it is parked at once, and later jobs of its key wait for it.
 #[derive(Debug, Error)]
 #[error("{0}")]
 pub struct FinalFailure(#[source] CallbackError);
@@ -127,6 +141,40 @@ impl FinalFailure {
     /// Creates the error from its reason, which admins see.
     pub fn new(reason: impl Into<CallbackError>) -> Self {
         Self(reason.into())
+    }
+}
+
+/// How a binding reports that a job has met a change which its program can't read.
+#[doc(hidden)]
+#[derive(Debug, Error)]
+#[error("{0}")]
+pub struct UnreadableChange(#[source] pub CallbackError);
+
+/// Whether an error, or one of its causes, says that this program can't read a change.
+pub(super) fn is_unreadable(error: &CallbackError) -> bool {
+    let first: &(dyn std::error::Error + 'static) = &**error;
+    std::iter::successors(Some(first), |error| error.source()).any(|error| {
+        error.is::<UnreadableChange>()
+            || matches!(error.downcast_ref(), Some(EntityError::Unreadable { .. }))
+    })
+}
+
+/// Tells the function that ends a job that the job's attempts are used up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Exhaustion {
+    /// The number of failed attempts, including those of this function.
+    pub attempts: u32,
+    /// The reason of the last failure, as the log stores it. It never has the text of the application's error.
+    pub reason: String,
+    /// Whether the handler's call to another system may have taken effect, or may still do so. This is always true,
+    /// because a call can succeed although its attempt fails. Look the call up or undo it by the job's id.
+    pub call_may_have_happened: bool,
+}
+
+impl Exhaustion {
+    pub(super) fn new(attempts: u32, reason: String) -> Self {
+        Self { attempts, reason, call_may_have_happened: true }
     }
 }
 
@@ -150,6 +198,9 @@ pub enum JobError {
     /// final decision has failed. The attempt counts as failed.
     #[error("{}", refusal_text(.0))]
     Refused(String),
+    /// The job has met a change that this process can't read. It has used no attempt, and waits for a process that can.
+    #[error("the job waits for a process that can read its changes: {0}")]
+    Unreadable(String),
     /// The worker lost contact with the log. The job runs again unless its result was committed.
     #[error("the job's result may have been committed; if not, the job will run again")]
     InDoubt,

@@ -1,5 +1,6 @@
 //! Takes an attempt from the machine to its handler, and its outcome back.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use super::engine::Engine;
 use super::registry::{IsolatedJob, Permit};
 use super::store::Store;
 use super::submission::SHORTEST_TIMEOUT;
-use super::{Completion, Job, JobError, WorkerError, relay};
+use super::subscription::Changes;
+use super::{Completion, Exhaustion, Job, JobError, WorkerError, relay};
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
 
@@ -54,7 +56,16 @@ impl AttemptHandle {
     /// Returns the job for a handler, or `None` if the attempt has ended without one.
     pub(super) async fn start(mut self, mut start: Start) -> Option<Job> {
         // The rare cases are boxed, so that they don't enlarge the future of every job.
-        let Assignment { record, number, definitions, runs_alone, lacks_key } = loop {
+        let Assignment {
+            record,
+            number,
+            conflicts,
+            definitions,
+            runs_alone,
+            lacks_key,
+            exhausted,
+            parts_upto,
+        } = loop {
             match start {
                 Start::Run(assignment) => break assignment,
                 Start::Fetch => start = Box::pin(self.fetch()).await?,
@@ -64,13 +75,48 @@ impl AttemptHandle {
                 }
             }
         };
+        let transaction = Transaction::from_record(record);
+        let changes = match self.engine.options.subscriptions.is_empty() {
+            true => Changes::default(),
+            false => Box::pin(self.find_changes(&transaction, parts_upto)).await?,
+        };
         let mark = self.begin(runs_alone).await?;
         if lacks_key {
             self.warn_of_missing_key();
         }
-        let transaction = Transaction::from_record(record);
         let additions = Default::default();
-        Some(Job { handle: self, transaction, definitions, attempt: number, mark, additions })
+        let exhaustion = exhausted.map(|reason| Exhaustion::new(number - 1, reason));
+        let job = Job {
+            handle: self,
+            transaction,
+            definitions,
+            attempt: number,
+            conflicts,
+            mark,
+            additions,
+            changes,
+            exhaustion,
+        };
+        if job.has_changes() { Box::pin(job.with_change()).await } else { Some(job) }
+    }
+
+    async fn find_changes(&self, job: &Transaction, upto: Mark) -> Option<Changes> {
+        let engine = &self.engine;
+        let log = engine.state().loaded.get(&self.partition())?.log;
+        let store = Store { log, ..Store::new(&engine.log, &engine.options, self.partition()) };
+        match engine.unless_closing(pin!(store.find_changes(job, upto))).await? {
+            Ok(changes) => return Some(changes),
+            Err(error) => self.pause_after(error).await,
+        }
+        None
+    }
+
+    /// Reports that the log can't be read, and waits so that the job is not taken again at once.
+    async fn pause_after(&self, error: WorkerError) {
+        self.engine.report(self.partition(), error);
+        if self.engine.client.pause(FETCH_RETRY_WAIT).await.is_err() {
+            self.engine.begin_to_close();
+        }
     }
 
     async fn fetch(&mut self) -> Option<Start> {
@@ -85,12 +131,7 @@ impl AttemptHandle {
             Err(error @ WorkerError::Read(FeedError::Trimmed { .. })) => {
                 drop(self.finish(Outcome::Aborted(error.to_string())));
             }
-            Err(error) => {
-                engine.report(self.partition(), error);
-                if engine.client.pause(FETCH_RETRY_WAIT).await.is_err() {
-                    engine.begin_to_close();
-                }
-            }
+            Err(error) => self.pause_after(error).await,
         }
         None
     }
@@ -184,7 +225,7 @@ impl AttemptHandle {
 
     /// Returns the record that finishes the job and its mark, unless the attempt has lost the job or the log has forked.
     pub(super) fn completion_record(&self) -> Option<(Request, Mark)> {
-        let log = self.engine.client.shared.watches.place(self.partition()).log;
+        let log = self.engine.submitter().shared.watches.place(self.partition()).log;
         let state = self.engine.state();
         state.loaded.get(&self.partition()).filter(|loaded| loaded.log == log)?;
         state.machine().completion_record(self.attempt)

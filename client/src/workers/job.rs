@@ -18,13 +18,16 @@ use waltz_workers::results::{
     AttemptError, Discard, Outcome, Output, ResultPart, check_result, job_id,
 };
 
+use super::error::is_unreadable;
 use super::handle::AttemptHandle;
 use super::submission::{self, Decide, FinalDecision};
-use super::{FinalFailure, JobError, convert};
+use super::subscription::Changes;
+use super::{Exhaustion, FinalFailure, JobError, convert};
 use crate::connection::channel::call::Call;
+use crate::connection::channel::queue::CallSender;
 use crate::connection::taps::locked;
 use crate::entities::format::json_of;
-use crate::entities::staging::Staging;
+use crate::entities::staging::{OpenStaging, Staging};
 use crate::entities::{Entities, Entity};
 use crate::values::context::{
     AppendRequest, EmptyCondition, TransactionBuilder, TransactionContext,
@@ -41,8 +44,11 @@ pub struct Job {
     pub(super) transaction: Transaction,
     pub(super) definitions: Arc<Definitions>,
     pub(super) attempt: u32,
+    pub(super) conflicts: u32,
     pub(super) mark: Mark,
     pub(super) additions: Mutex<Additions>,
+    pub(super) changes: Changes,
+    pub(super) exhaustion: Option<Exhaustion>,
 }
 
 /// What a handler has added to its result through a shared reference.
@@ -50,23 +56,17 @@ pub struct Job {
 pub(super) struct Additions {
     names: Vec<RequestName>,
     conditions: Vec<Query>,
-    staging: Option<Arc<Staging>>,
+    staging: Option<OpenStaging>,
     /// More than one final decision fails the attempt.
     decisions: Vec<Box<dyn Decide>>,
     /// Gets the outcome of the final decision.
     listener: Option<oneshot::Sender<error::Outcome>>,
 }
 
-impl Drop for Additions {
-    /// A decision that comes after a failed attempt must not seem to succeed.
-    fn drop(&mut self) {
-        self.staging.iter().for_each(|staging| drop(staging.close()));
-    }
-}
-
 impl<E: Entity> Entities<E> {
     /// Returns a handle whose decisions are committed together with a job's completion, exactly once. They return at
     /// once, and their values count only if the job completes. If an entity changes before that, the job runs again.
+    /// This client's other calls on the entities wait for the completion, at first for up to 0.1 s.
     ///
     /// The entities must be in the job's partition, and a job can't use an entity again after it has changed it.
     #[must_use]
@@ -79,16 +79,21 @@ impl<E: Entity> Entities<E> {
 
 impl Job {
     /// The idempotency key for calls to other systems. It is the same in every attempt and after a restore. It differs
-    /// between workers, and between transactions that have the same id in different logs or forks.
+    /// between workers, between the changes of one transaction, and between transactions that have the same id in
+    /// different logs or forks.
     pub fn id(&self) -> String {
         let engine = &self.handle.engine;
-        job_id(
+        let id = job_id(
             &engine.name,
             self.handle.partition(),
             &self.transaction.view(),
             &self.definitions,
             engine.client.planted,
-        )
+        );
+        match &self.changes.chosen {
+            Some((part, _)) => part.id(id),
+            None => id,
+        }
     }
 
     /// The event, timer or delivered message that caused the job.
@@ -101,9 +106,19 @@ impl Job {
         self.transaction.loaded_bytes().expect("a job's transaction is loaded")
     }
 
-    /// The key that orders the job, or `None` for an event of a worker without a key.
+    /// The key that orders the job, or `None` for an event of a worker without a key. For a
+    /// [change](Self::change), it is the key of the changed entity.
     pub fn key(&self) -> Option<Cow<'_, str>> {
-        self.definitions.key_of(&self.transaction.view())
+        match &self.changes.chosen {
+            Some((_, key)) => Some(key.into()),
+            None => self.definitions.key_of(&self.transaction.view()),
+        }
+    }
+
+    /// Set if the job's attempts are used up, so that the handler must not run. Only a worker with
+    /// [`WorkerOptions::hand_out_exhausted`](super::WorkerOptions::hand_out_exhausted) returns such jobs.
+    pub fn exhaustion(&self) -> Option<&Exhaustion> {
+        self.exhaustion.as_ref()
     }
 
     /// One more than the number of recorded failures. An attempt that ends with its process counts only if it ran alone.
@@ -190,23 +205,32 @@ impl Job {
     /// Returns what holds the job's decisions on entities.
     #[doc(hidden)]
     pub fn staging(&self) -> Arc<Staging> {
-        let new =
-            || Arc::new(Staging::new(self.handle.engine.client.id(), self.handle.partition()));
-        locked(&self.additions).staging.get_or_insert_with(new).clone()
+        let new = || {
+            OpenStaging::new(
+                &self.handle.engine.client,
+                self.handle.partition(),
+                &self.id(),
+                self.conflicts,
+            )
+        };
+        locked(&self.additions).staging.get_or_insert_with(new).0.clone()
     }
 
     /// Finishes the job, and atomically appends [its decisions on entities](Entities::within) and a transaction or
     /// group to its partition. The result's locks are checked against [`Self::mark`], or
     /// [its own mark](AppendRequest::at) if that is older. A conflict runs the job again. A result with a timer or
     /// message that could never run fails the attempt, and so does a result that the database refuses in its trial.
-    pub fn complete(self, result: Option<AppendRequest>) -> Completion {
+    pub fn complete(mut self, result: Option<AppendRequest>) -> Completion {
+        if let Some(refusal) = self.changes.refusal.take() {
+            return self.handle.finish(refusal);
+        }
         let mut additions = std::mem::take(&mut *locked(&self.additions));
         if let Err(error) = additions.conditions.iter().try_for_each(EmptyCondition::check) {
             self.handle.report_discard(Discard::Error(AttemptError::Refused(error.to_string())));
             return self.fail(error);
         }
-        let staging = additions.staging.clone();
         let output = self.output(result, &mut additions);
+        let staging = additions.staging.take();
         if let Some(code) = additions.decisions.pop() {
             if output.request.is_some()
                 || output.unless.is_some()
@@ -230,16 +254,12 @@ impl Job {
         {
             return self.refuse(reason.to_owned());
         }
-        if additions.names.is_empty() || output.request.is_none() {
-            return self.commit(output);
-        }
-        let names = std::mem::take(&mut additions.names);
         let calls = self.handle.engine.client.calls.clone();
-        let (sender, receiver) = oneshot::channel();
-        let search = async move { _ = sender.send(self.finish_once(output, names).await) };
-        // A closed client drops the task, and with it the attempt.
-        let _ = calls.send(Call::Spawn(Box::pin(search)));
-        Completion(Ok(receiver))
+        if !additions.names.is_empty() && output.request.is_some() {
+            return Completion::spawn(&calls, self.finish_once(output, additions.names), staging);
+        }
+        let completion = self.commit(output);
+        if staging.is_some() { Completion::spawn(&calls, completion, staging) } else { completion }
     }
 
     /// Like [`Self::complete`] after [`Self::unless`].
@@ -250,7 +270,7 @@ impl Job {
 
     fn output(&self, result: Option<AppendRequest>, additions: &mut Additions) -> Output {
         let engine = &self.handle.engine;
-        let staged = additions.staging.take().map(|it| it.close()).unwrap_or_default();
+        let staged = additions.staging.as_ref().map(OpenStaging::close).unwrap_or_default();
         let returned = ResultPart {
             at: result.as_ref().and_then(|it| it.at),
             request: result.map(convert::request),
@@ -261,14 +281,18 @@ impl Job {
             unless: staged.unless,
             at: staged.at,
         };
-        Output::new(
+        let output = Output::new(
             &engine.name,
             &self.transaction.view(),
             self.mark,
             returned,
             entities,
             engine.client.planted,
-        )
+        );
+        Output {
+            next_part: self.changes.chosen.as_ref().and_then(|(part, _)| part.next()),
+            ..output
+        }
     }
 
     /// Finishes with the output, or without it if one of the request names is in the log.
@@ -277,7 +301,7 @@ impl Job {
         mut output: Output,
         names: Vec<RequestName>,
     ) -> Result<(), JobError> {
-        let client = self.handle.engine.client.clone();
+        let client = self.handle.engine.applier().clone();
         let partition = self.handle.partition();
         match client.earlier_attempt(partition, &names).await {
             Ok(None) => {
@@ -319,12 +343,15 @@ impl Job {
     }
 
     /// Like [`Self::fail`], except that a [`StaleSnapshot`] runs the job again as a conflict does, and a
-    /// [`FinalFailure`] parks it.
+    /// [`FinalFailure`] uses up its attempts. After [`EntityError::Unreadable`](crate::errors::EntityError::Unreadable),
+    /// the job uses no attempt, and waits for a process that can read the change.
     pub fn fail_with(mut self, error: CallbackError) -> Completion {
         if is_caused_by::<StaleSnapshot>(&error) {
             self.handle.finish(Outcome::Stale(error.to_string()))
         } else if is_caused_by::<FinalFailure>(&error) {
             self.handle.finish(Outcome::FinalFailure(error.to_string()))
+        } else if is_unreadable(&error) {
+            self.handle.finish(Outcome::Unreadable(error.to_string()))
         } else {
             self.fail(error)
         }
@@ -343,6 +370,32 @@ impl fmt::Debug for Job {
 /// Resolves once an attempt's result or failure is committed. The commit goes on if this is dropped.
 #[derive(Debug)]
 pub struct Completion(pub(super) Result<oneshot::Receiver<Result<(), JobError>>, JobError>);
+
+impl Completion {
+    /// Goes on with a commit whether or not anybody waits for it, and keeps the job's entities until it has ended.
+    fn spawn(
+        calls: &CallSender,
+        commit: impl Future<Output = Result<(), JobError>> + Send + 'static,
+        staging: Option<OpenStaging>,
+    ) -> Self {
+        let (sender, receiver) = oneshot::channel();
+        let task = async move {
+            let ended = commit.await;
+            match staging {
+                // Otherwise this client's other calls would go first again, and end the job's claim.
+                Some(staging) if matches!(ended, Err(JobError::Conflict(_))) => {
+                    staging.keep_entities()
+                }
+                staging => drop(staging),
+            }
+            // The caller may have stopped waiting.
+            let _ = sender.send(ended);
+        };
+        // A closed client drops the task, and with it the attempt.
+        let _ = calls.send(Call::Spawn(Box::pin(task)));
+        Self(Ok(receiver))
+    }
+}
 
 impl Future for Completion {
     type Output = Result<(), JobError>;

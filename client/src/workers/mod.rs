@@ -29,6 +29,7 @@ mod companion;
 pub(crate) mod convert;
 mod decoded_envelope;
 mod engine;
+pub(crate) mod entity_jobs;
 mod error;
 mod error_texts;
 mod gauges;
@@ -48,6 +49,7 @@ mod start;
 mod status;
 mod store;
 mod submission;
+mod subscription;
 mod supervisor;
 mod task;
 
@@ -61,7 +63,9 @@ pub use budget::MemoryBudget;
 #[doc(hidden)]
 pub use decoded_envelope::{DecodedEnvelope, EnvelopePurpose};
 use engine::{Engine, StopOnDrop};
-pub use error::{FinalFailure, JobError, WorkerError};
+#[doc(hidden)]
+pub use error::UnreadableChange;
+pub use error::{Exhaustion, FinalFailure, JobError, WorkerError};
 use futures_util::future::join_all;
 use handle::AttemptHandle;
 pub use idle::{FailedJob, JobFailures};
@@ -194,25 +198,48 @@ impl Worker {
         concurrency: usize,
         handler: impl AsyncFn(&Job) -> Result<Option<AppendRequest>, CallbackError>,
     ) {
-        let client = &self.engine().client;
         let work = |_| async {
-            while let Some(mut job) = self.next().await {
-                job.handle.is_cancellable = true;
+            while let Some(job) = self.next_cancellable(&self.engine().options).await {
                 let handled = handler(&job).instrument(job.span());
-                let ended = client.clock().timeout(self.timeout(), handled).await;
-                job.handle.is_cancellable = false;
-                // The machine fails and logs an attempt that has timed out.
-                let Some(ended) = ended else { continue };
-                match ended {
-                    Ok(result) => drop(job.complete(result)),
-                    Err(error) => {
-                        tracing::warn!(job = job.id(), attempt = job.attempt(), %error, "a job has failed");
-                        drop(job.fail_with(error));
-                    }
-                }
+                let ended = self.engine().client.clock().timeout(self.timeout(), handled).await;
+                end_attempt(job, ended);
             }
         };
         join_all((0..concurrency.max(1)).map(work)).await;
+    }
+
+    /// Like [`Self::run`], but a job whose attempts are used up is not parked. `on_exhausted` runs in place of the handler,
+    /// and what it returns or decides is committed exactly once, with the job's completion. If it fails, it runs again
+    /// after a backoff, unless its error is a [`FinalFailure`], which parks the job.
+    pub async fn run_with(
+        &self,
+        concurrency: usize,
+        handler: impl AsyncFn(&Job) -> Result<Option<AppendRequest>, CallbackError>,
+        on_exhausted: impl AsyncFn(&Job, &Exhaustion) -> Result<Option<AppendRequest>, CallbackError>,
+    ) {
+        let options = self.engine().options.clone().hand_out_exhausted();
+        // An async closure that chose between the two functions would keep this future from being `Send`.
+        let work = |_| async {
+            while let Some(job) = self.next_cancellable(&options).await {
+                let handled = async {
+                    match job.exhaustion() {
+                        Some(exhaustion) => on_exhausted(&job, exhaustion).await,
+                        None => handler(&job).await,
+                    }
+                };
+                let handled = handled.instrument(job.span());
+                let ended = self.engine().client.clock().timeout(self.timeout(), handled).await;
+                end_attempt(job, ended);
+            }
+        };
+        join_all((0..concurrency.max(1)).map(work)).await;
+    }
+
+    /// Waits for a job that is given back if it is dropped before [`end_attempt`].
+    async fn next_cancellable(&self, options: &WorkerOptions) -> Option<Job> {
+        let mut job = self.next_with(options).await?;
+        job.handle.is_cancellable = true;
+        Some(job)
     }
 
     /// Returns how long an attempt may take.
@@ -250,6 +277,22 @@ impl Worker {
 impl fmt::Debug for Worker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Worker").field(&self.engine().options).finish()
+    }
+}
+
+/// Ends an attempt with what its handler has returned, or with `None` after its timeout.
+fn end_attempt(mut job: Job, ended: Option<Result<Option<AppendRequest>, CallbackError>>) {
+    job.handle.is_cancellable = false;
+    match ended {
+        // The machine fails and logs an attempt that has timed out.
+        None => {}
+        Some(Ok(result)) => drop(job.complete(result)),
+        // The machine logs the first of these for each job.
+        Some(Err(error)) if error::is_unreadable(&error) => drop(job.fail_with(error)),
+        Some(Err(error)) => {
+            tracing::warn!(job = job.id(), attempt = job.attempt(), %error, "a job has failed");
+            drop(job.fail_with(error));
+        }
     }
 }
 

@@ -78,6 +78,7 @@ impl Store<'_> {
                 Opening::Upgrade => self.upgrade(&queue).await?,
                 Opening::Define => {
                     self.check_order_of_erasures().await?;
+                    self.check_split(queue.definitions.current()).await?;
                     if engine.state().has_opened {
                         tracing::warn!(
                             worker = name,
@@ -95,7 +96,7 @@ impl Store<'_> {
                         .as_ref()
                         .map_or("no key".to_owned(), |key| format!("the key {key:?}"));
                     return Err(WorkerError::Invalid(format!(
-                        "worker {name:?} exists with the events {:?} and {key}; to remove events or change the key, set its version to {}",
+                        "worker {name:?} exists with the events {:?} and {key}; to remove events or types of change, to subscribe to the changes of an event, or to change the key, set its version to {}",
                         selection.events,
                         version.saturating_add(1)
                     )));
@@ -182,6 +183,21 @@ impl Store<'_> {
         Err(WorkerError::Invalid(format!(
             "worker {:?} handles `waltz-erased` and other events without a key, so an erasure could overtake the export of \
              that person's data; set its `key` to the label or field with the person's id",
+            self.name.text
+        )))
+    }
+
+    /// Refuses to turn a handler of whole transactions into a subscription while a process of 0.1.5 may run that handler.
+    /// It would repeat the finished parts of a job.
+    async fn check_split(&self, stored: &Definition) -> Result<(), WorkerError> {
+        if !self.options.definition.selection.splits_jobs_of(&stored.selection)
+            || self.is_upgrade_finished().await?
+        {
+            return Ok(());
+        }
+        Err(WorkerError::Invalid(format!(
+            "worker {:?} handles whole transactions, and can subscribe to their changes only once the cluster's upgrade is \
+             finished; run `waltz admin cluster upgrade` first",
             self.name.text
         )))
     }

@@ -9,6 +9,7 @@ use waltz_workers::{Config, Policy, YEAR};
 
 use super::WorkerError;
 use super::budget::MemoryBudget;
+use super::subscription::Subscription;
 use crate::connection::client::Client;
 use crate::values::envelope::is_valid_name;
 
@@ -24,8 +25,8 @@ pub enum WorkerStart {
     Time(SystemTime),
 }
 
-/// The settings of a [`Worker`](super::Worker). The log records its definition: the events, the key and the
-/// [version](Self::version).
+/// The settings of a [`Worker`](super::Worker). The log records its definition: the events, the types of change, the key
+/// and the [version](Self::version).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkerOptions {
     pub(super) name: String,
@@ -39,6 +40,9 @@ pub struct WorkerOptions {
     /// Whether the worker is created anew if it was removed and its checkpoint was trimmed. A schedule loses nothing then.
     pub(super) restarts_after_removal: bool,
     pub(super) has_remote_handlers: bool,
+    /// More than one is invalid.
+    pub(super) subscriptions: Vec<Subscription>,
+    pub(super) reads_rows: bool,
 }
 
 impl WorkerOptions {
@@ -53,6 +57,7 @@ impl WorkerOptions {
                 backoff: Duration::from_secs(1),
                 max_backoff: Duration::from_secs(300),
                 timeout: Duration::from_secs(30),
+                hands_out_exhausted: false,
             },
             memory: None,
             lease: Duration::from_secs(3),
@@ -60,6 +65,8 @@ impl WorkerOptions {
             report_every: Duration::from_secs(5),
             restarts_after_removal: false,
             has_remote_handlers: false,
+            subscriptions: Vec::new(),
+            reads_rows: true,
         }
     }
 
@@ -86,8 +93,8 @@ impl WorkerOptions {
         self
     }
 
-    /// Sets the version of the definition; 0 by default. Raise it to remove events or to change the key. A process with
-    /// an earlier definition changes nothing, and gets jobs only while no newer process runs.
+    /// Sets the version of the definition; 0 by default. Raise it to remove events or types of change, or to change the
+    /// key. A process with an earlier definition changes nothing, and gets jobs only while no newer process runs.
     #[must_use]
     pub fn version(mut self, version: u32) -> Self {
         self.definition.version = version;
@@ -106,6 +113,21 @@ impl WorkerOptions {
     #[must_use]
     pub fn attempts(self, attempts: u32) -> Self {
         Self { policy: Policy { attempts, ..self.policy }, ..self }
+    }
+
+    /// Hands a job whose attempts are used up out again, in place of parking it. Its
+    /// [`Job::exhaustion`](super::Job::exhaustion) is then set, and the caller must end it without running the handler.
+    /// [`Worker::run_with`](super::Worker::run_with) needs no such option.
+    #[must_use]
+    pub fn hand_out_exhausted(self) -> Self {
+        Self { policy: Policy { hands_out_exhausted: true, ..self.policy }, ..self }
+    }
+
+    /// Declares that the handlers and final decisions don't read the client's database. Jobs then don't wait for it, and
+    /// go on while it is stalled or down. A client with trials still tries each result in its database.
+    #[must_use]
+    pub fn reads_no_rows(self) -> Self {
+        Self { reads_rows: false, ..self }
     }
 
     /// Sets the wait before the first retry; 1 s by default. It doubles with each failure.
@@ -166,7 +188,7 @@ impl WorkerOptions {
             lease: self.lease,
             hold_interval: self.report_every,
             has_remote_handlers: self.has_remote_handlers,
-            has_database: client.has_callbacks,
+            has_database: client.has_callbacks && self.reads_rows,
             planted: client.planted,
         }
     }
@@ -175,13 +197,25 @@ impl WorkerOptions {
     #[doc(hidden)]
     pub fn check(&self) -> Result<(), WorkerError> {
         let Selection { events, key } = &self.definition.selection;
-        let Policy { attempts, backoff, max_backoff, timeout } = self.policy;
+        let Policy { attempts, backoff, max_backoff, timeout, .. } = self.policy;
+        let is_change = |event: &str| self.subscriptions.iter().any(|it| it.is_stored_as(event));
+        if let Some(name) = self.subscriptions.iter().find_map(|it| it.unknown_name.as_ref()) {
+            return Err(WorkerError::Invalid(format!(
+                "worker {:?}: no change of its entities has the name {name:?}, so it would cause no job",
+                self.name
+            )));
+        }
         let problem = if !is_valid_name(&self.name) {
             "a name has 1 to 48 letters, digits, `-`, `_` and `.`"
-        } else if events.iter().any(|event| event.is_empty() || is_reserved(event)) {
+        } else if events
+            .iter()
+            .any(|event| event.is_empty() || is_reserved(event) && !is_change(event))
+        {
             "an event name can't be empty or begin with `waltz-`, except `waltz-erased`"
         } else if events.iter().fold(Query::new(), Query::event).check().is_err() {
             "it has more events than a query can have"
+        } else if self.subscriptions.len() > 1 {
+            "it can subscribe to changes only once; use one worker for each type of entities"
         } else if key.as_deref() == Some("") {
             "the name of its key is empty"
         } else if attempts == 0 || timeout.is_zero() {

@@ -75,7 +75,7 @@ impl<'a> Store<'a> {
         self.log.into_iter().fold(HistoryOptions::new(), HistoryOptions::log)
     }
 
-    fn unreadable(&self, id: TransactionId) -> impl Fn(String) -> WorkerError {
+    pub(super) fn unreadable(&self, id: TransactionId) -> impl Fn(String) -> WorkerError {
         move |reason| WorkerError::Unreadable { partition: self.partition, id, reason }
     }
 
@@ -207,9 +207,11 @@ impl<'a> Store<'a> {
         &self,
         definitions: &Definitions,
     ) -> Result<bool, ClientError> {
-        if !definitions.needs_exact_keys(&self.options.definition) {
-            return Ok(false);
-        }
+        Ok(definitions.needs_exact_keys(&self.options.definition)
+            && self.is_upgrade_finished().await?)
+    }
+
+    pub(super) async fn is_upgrade_finished(&self) -> Result<bool, ClientError> {
         let server = self.client.server_of(self.partition).await?;
         Ok(self.client.status(Some(server)).await?.protocol > Version::PREVIOUS)
     }

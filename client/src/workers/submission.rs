@@ -1,5 +1,13 @@
 //! Commits a job's result as a decision of the application's client. That is how a result gets its trial, and how a
 //! handler's final decision is repeated after a conflict. The machine appends all other outcomes itself.
+//!
+//! A final decision that uses entities takes two submissions: the first one runs it, and the second one appends what it
+//! has decided. With only one, it would fare badly on a busy entity:
+//!
+//! - A submission's mark is from before its execution, and so from before the wait for the entity. The result would
+//!   conflict with the very jobs that it has waited for.
+//! - A context keeps its turn on its locks while it is executed again. It would wait for the job that keeps the entity,
+//!   and that job's result would wait for the turn, until a lease has passed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,19 +16,22 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::{Mutex, oneshot};
 use waltz_core_client::Conflict;
-use waltz_protocol::id::PartitionId;
+use waltz_protocol::id::{Mark, PartitionId};
+use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::AppendRefusal;
 use waltz_workers::AppendOutcome;
 use waltz_workers::results::{self, Output, Verdict, check_result};
 
 use super::convert::append_request;
+use super::error::is_unreadable;
 use super::handle::AttemptHandle;
 use super::{Completion, FinalFailure, JobError};
-use crate::entities::staging::Staging;
+use crate::connection::watches::FeedPlace;
+use crate::entities::staging::OpenStaging;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{
-    AppendRequest, SubmitOptions, TransactionBuilder, TransactionContext,
+    AppendRequest, Built, SubmitOptions, TransactionBuilder, TransactionContext,
 };
 use crate::values::error::{CallbackError, OnceError, Outcome, SubmitError};
 use crate::values::request_name::RequestName;
@@ -53,7 +64,7 @@ impl<C: TransactionContext> Decide for C {
 pub(super) struct FinalDecision {
     pub(super) code: Mutex<Box<dyn Decide>>,
     pub(super) names: Vec<RequestName>,
-    pub(super) staging: Option<Arc<Staging>>,
+    pub(super) staging: Option<OpenStaging>,
 }
 
 /// Why an execution has failed although the application's code has not.
@@ -63,6 +74,36 @@ enum Aborted {
     Lost,
     #[error("{0}")]
     Invalid(&'static str),
+}
+
+/// What a final decision that has used entities wants to append.
+#[derive(Debug)]
+struct Decided {
+    result: Option<AppendRequest>,
+    unless: Query,
+    names: Vec<RequestName>,
+    /// Nothing up to this mark outdates it.
+    at: Mark,
+    /// The submitting client's feed before the decision ran. If it starts again, the decision may have read lost rows.
+    feed: FeedPlace,
+}
+
+/// Ends a submission, and asks for another one. Without a result, that one runs the final decision again.
+#[derive(Debug, Error)]
+#[error("the job's result is submitted again")]
+struct Resubmit(Option<Box<Decided>>);
+
+impl Resubmit {
+    /// After a [`SubmitError`], a client ends a submission at once. It takes any other error for a refusal, and confirms it.
+    fn into_error(self) -> CallbackError {
+        SubmitError::Context(self.into()).into()
+    }
+
+    fn find(outcome: &mut Outcome) -> Option<&mut Self> {
+        let Outcome::Failed(SubmitError::Context(cause)) = outcome else { return None };
+        let SubmitError::Context(cause) = cause.downcast_mut::<SubmitError>()? else { return None };
+        cause.downcast_mut()
+    }
 }
 
 struct ResultSubmission {
@@ -93,8 +134,10 @@ pub(super) fn start(
         if let Some(listener) = listener.filter(|_| aborted(&outcome).is_none()) {
             let _ = listener.send(outcome);
         }
+        // This frees the job's entities. Until the worker has seen the result, the next one would get an older mark.
+        let ended = completion.await;
         drop(submission);
-        completion.await
+        ended
     };
     let (sender, receiver) = oneshot::channel::<Result<(), JobError>>();
     engine.spawn(async move { _ = sender.send(commit.await) });
@@ -104,14 +147,22 @@ pub(super) fn start(
 impl ResultSubmission {
     /// Submits the result until it is decided or its time is over. A submission that has failed is not in the log.
     async fn submit(self: &Arc<Self>) -> Outcome {
-        let client = &self.handle.engine.client;
+        let client = self.handle.engine.submitter();
         // Only the handler can compute such a result again.
         let fails_on_conflict = self.output.is_conditional();
+        let mut decided = None;
         loop {
             let left = self.deadline.since(client.clock().now());
             let options = SubmitOptions::internal().timeout(left).timeout_covers_apply();
             let options = if fails_on_conflict { options.retries(0) } else { options };
-            match client.submit_with(ResultContext(self.clone()), options).await {
+            let stage = decided.take().map_or(Stage::Open, Stage::Decided);
+            let context = ResultContext { submission: self.clone(), stage };
+            let mut outcome = client.submit_with(context, options).await;
+            if let Some(Resubmit(result)) = Resubmit::find(&mut outcome) {
+                decided = result.take();
+                continue;
+            }
+            match outcome {
                 Outcome::Failed(error)
                     if is_transient(&error)
                         && client.clock().now() + RESUBMIT_WAIT < self.deadline => {}
@@ -119,6 +170,10 @@ impl ResultSubmission {
             }
             client.clock().sleep(RESUBMIT_WAIT).await;
         }
+    }
+
+    fn feed(&self) -> FeedPlace {
+        self.handle.engine.submitter().shared.watches.place(self.handle.partition())
     }
 
     /// Adds the checks of the handler's result to the builder, and returns its records.
@@ -130,31 +185,74 @@ impl ResultSubmission {
         output.request.clone().map(append_request)
     }
 
-    async fn execute(&self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
+    /// Runs the final decision, and returns its records. It fails with [`Resubmit`] if the decision has used entities.
+    async fn decide(
+        &self,
+        FinalDecision { code, names, staging }: &FinalDecision,
+        builder: &mut TransactionBuilder,
+    ) -> Result<Option<AppendRequest>, CallbackError> {
         let client = &self.handle.engine.client;
-        let (result, unless) = match &self.decision {
-            None => (self.handler_result(builder), self.output.unless.clone()),
-            Some(FinalDecision { code, names, staging }) => {
-                let mut code = code.lock().await;
-                // An entity is read from the client's feed, which stands still during a trial.
-                let staging = staging.as_deref().filter(|_| !client.has_trials());
-                staging.into_iter().for_each(Staging::reopen);
-                let running = self.handle.count_as_handler(self.deadline);
-                let appends = code.decide(builder).await;
-                drop(running);
-                let staged = staging.map(Staging::close).unwrap_or_default();
-                names.iter().for_each(|name| _ = builder.once(*name));
-                staged.at.into_iter().for_each(|at| _ = builder.computed_at(at));
-                let draft = std::mem::take(&mut builder.draft);
-                let own = appends?.then(|| AppendRequest { draft, ..AppendRequest::default() });
-                let requests = staged.request.into_iter().chain(own);
-                let result = requests.reduce(AppendRequest::followed_by);
-                if let Some(result) = &result {
-                    check_result(&result.draft, || client.clock().wall_time())
-                        .map_err(Aborted::Invalid)?;
-                }
-                (result, staged.unless)
+        let feed = self.feed();
+        let mut code = code.lock().await;
+        // An entity is read from the client's feed, which stands still during a trial.
+        let staging = staging.as_ref().filter(|_| !client.has_trials());
+        staging.into_iter().for_each(OpenStaging::reopen);
+        let running = self.handle.count_as_handler(self.deadline);
+        let appends = code.decide(builder).await;
+        drop(running);
+        let staged = staging.map(OpenStaging::close).unwrap_or_default();
+        names.iter().for_each(|name| _ = builder.once(*name));
+        let draft = std::mem::take(&mut builder.draft);
+        let own = appends?.then(|| AppendRequest { draft, ..AppendRequest::default() });
+        for request in staged.request.iter().chain(&own) {
+            check_result(&request.draft, || client.clock().wall_time())
+                .map_err(Aborted::Invalid)?;
+        }
+        let Some((unless, mut at)) = staged.unless.zip(staged.at) else { return Ok(own) };
+        let names = std::mem::take(&mut builder.names);
+        let empty = builder.for_closure();
+        let Built { computed_at, .. } = std::mem::replace(builder, empty).finish()?;
+        let read_at = computed_at.into_iter().fold(builder.high_water_mark(), Mark::min);
+        if let Some(own) = &own
+            && read_at < at
+            && self.may_conflict(own, read_at, at).await
+        {
+            at = read_at;
+        }
+        let result = staged.request.into_iter().chain(own).reduce(AppendRequest::followed_by);
+        let decided = Decided { result, unless, names, at, feed };
+        Err(Resubmit(Some(Box::new(decided))).into_error())
+    }
+
+    /// Whether a transaction between two marks may outdate what a final decision appends beside its entities' changes.
+    async fn may_conflict(&self, own: &AppendRequest, after: Mark, upto: Mark) -> bool {
+        let AppendRequest { draft, .. } = own;
+        let log = &self.handle.engine.log;
+        // A draft has only the hashes of its conditions, which can't be searched for.
+        draft.members().any(|member| member.labels.has_condition())
+            || draft.checked_locks().next().is_some()
+                && log.has_conflict(self.handle.partition(), draft, None, after, upto).await
+                    != Ok(false)
+    }
+
+    async fn execute(
+        &self,
+        stage: &Stage,
+        builder: &mut TransactionBuilder,
+    ) -> Result<bool, CallbackError> {
+        let has_restarted = |then: &FeedPlace| {
+            let now = self.feed();
+            (now.beginnings, now.rewinds) != (then.beginnings, then.rewinds)
+        };
+        let (result, unless) = match (&self.decision, stage) {
+            (None, _) => (self.handler_result(builder), self.output.unless.clone()),
+            (Some(decision), Stage::Open) => (self.decide(decision, builder).await?, None),
+            (_, Stage::Decided(decided)) if !has_restarted(&decided.feed) => {
+                decided.names.iter().for_each(|name| _ = builder.once(*name));
+                builder.computed_at(decided.at);
+                (decided.result.clone(), Some(decided.unless.clone()))
             }
+            (_, Stage::Decided(_) | Stage::Outdated) => return Err(Resubmit(None).into_error()),
         };
         if result.is_none() && unless.is_none() {
             return Ok(false);
@@ -171,15 +269,33 @@ impl ResultSubmission {
     }
 }
 
-struct ResultContext(Arc<ResultSubmission>);
+/// What a submission has of the final decision.
+enum Stage {
+    /// Each execution runs the decision.
+    Open,
+    Decided(Box<Decided>),
+    Outdated,
+}
+
+struct ResultContext {
+    submission: Arc<ResultSubmission>,
+    stage: Stage,
+}
 
 impl TransactionContext for ResultContext {
     fn partition(&self, _: u32) -> PartitionId {
-        self.0.handle.partition()
+        self.submission.handle.partition()
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
-        self.0.execute(builder).await
+        self.submission.execute(&self.stage, builder).await
+    }
+
+    fn on_lock_failure(&mut self, conflict: &Conflict) {
+        // An earlier conflict only shows that the client or the worker was behind the entities.
+        if matches!(&self.stage, Stage::Decided(decided) if !decided.at.includes(conflict.id)) {
+            self.stage = Stage::Outdated;
+        }
     }
 }
 
@@ -216,6 +332,9 @@ fn verdict_of(outcome: &Outcome) -> Verdict {
         Outcome::Failed(SubmitError::Closed | SubmitError::NotMounted(_)) => Verdict::Lost,
         Outcome::Failed(SubmitError::Context(cause)) if is_caused_by::<FinalFailure>(cause) => {
             Verdict::Hopeless(cause.to_string())
+        }
+        Outcome::Failed(SubmitError::Context(cause)) if is_unreadable(cause) => {
+            Verdict::Unreadable(cause.to_string())
         }
         Outcome::Failed(SubmitError::Context(cause)) => Verdict::Refused(cause.to_string()),
         Outcome::Failed(error) => Verdict::Refused(error.to_string()),

@@ -93,7 +93,7 @@ async fn load(
 ) -> Result<(Store<'_>, Arc<Tap>, Queue), WorkerError> {
     let client = &engine.log;
     let own = &client.shared.watches;
-    let application = &engine.client.shared.watches;
+    let application = &engine.applier().shared.watches;
     // After a restore or fork, the two clients may follow different logs for a while.
     let mounted = async {
         loop {
@@ -113,7 +113,7 @@ async fn load(
     client.need_records();
     // The tap is opened before the state is read, so that it has every transaction after that state.
     let tap = client.shared.taps.open(partition);
-    if engine.client.has_callbacks {
+    if engine.applier().has_callbacks {
         engine.client.shared.taps.wake_also(partition, &tap);
     }
     let store = Store { log: Some(log), ..Store::new(client, &engine.options, partition) };
@@ -164,7 +164,7 @@ impl<'a> Task<'a> {
         loop {
             let tapped = self.tap.take();
             let place = client.shared.watches.place(partition);
-            let application_log = self.engine.client.shared.watches.place(partition).log;
+            let application_log = self.engine.applier().shared.watches.place(partition).log;
             let is_same_log = place.log == log && application_log == log;
             let Some(applied) = place.applied.filter(|_| is_same_log) else { return Ok(()) };
             for run in &tapped.runs {

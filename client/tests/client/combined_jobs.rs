@@ -32,16 +32,24 @@ async fn a_job_carries_a_group_a_tag_a_timer_a_message_and_a_condition() {
 async fn jobs_with_the_same_request_name_have_one_result() {
     let (_cluster, client, worker) = start(options()).await;
     let accounts: Accounts = client.entities(1);
-    let complete = async |job: Job| {
+    let next = async || {
+        let job = expect(&worker, "").await;
         job.once(RequestName::new("order-17"));
+        job
+    };
+    let complete = async |job: Job| {
         book(&accounts.within(&job), 5, |_| {}).await.unwrap();
         job.complete(Some(done())).await
     };
     order(&client, "a", "").await;
     order(&client, "b", "").await;
-    let one = expect(&worker, "").await;
-    let other = expect(&worker, "").await;
-    let ended = tokio::join!(complete(one), complete(other));
+    let jobs = [next().await, next().await];
+    // The second job outwaits the first one's lease, so that both results are sent at once.
+    for job in &jobs {
+        book(&accounts.within(job), 5, |_| {}).await.unwrap();
+    }
+    let [one, other] = jobs.map(|job| job.complete(Some(done())));
+    let ended = tokio::join!(one, other);
     assert!(
         matches!(
             ended,
@@ -49,7 +57,7 @@ async fn jobs_with_the_same_request_name_have_one_result() {
         ),
         "{ended:?}"
     );
-    complete(expect(&worker, "").await).await.unwrap();
+    complete(next().await).await.unwrap();
     expect_none(&worker).await;
     assert_eq!((results(&client).await, balance(&client).await), (1, 5));
 }

@@ -10,9 +10,11 @@ use tokio::time::{sleep, timeout};
 use waltz_client::errors::{ClientEnd, EntityError};
 use waltz_client::testing::{TestCluster, TestClusterConfig};
 use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, FeedMode, LockId, NoDatabase,
-    PartitionId, Partitions, Query,
+    Client, DecideError, Entities, Entity, FeedMode, LockId, NoDatabase, PartitionId, Partitions,
+    Query,
 };
+
+use crate::entity_support::foreign_change;
 
 const P: PartitionId = PartitionId(0);
 
@@ -199,10 +201,9 @@ async fn what_goes_wrong_harms_its_own_decision_alone() {
     assert_eq!((before, after), (Ok(1), Ok(2)));
 
     // Other programs append single changes.
-    let foreign = |data| AppendRequest::new(data).append_lock(LockId::keyed("account", b"a"));
-    client.append(P, foreign("40")).await.expect("it is committed");
+    client.append(P, foreign_change("a", "40")).await.expect("it is committed");
     assert_eq!(book(&accounts, "a", 0).await, Ok(42));
-    let id = client.append(P, foreign("\"forty\"")).await.expect("it is committed");
+    let id = client.append(P, foreign_change("a", "\"forty\"")).await.expect("it is committed");
     let unknown = accounts.read("a", |_| ()).await;
     assert!(
         matches!(unknown, Err(EntityError::Unreadable { id: its, .. }) if its == id),

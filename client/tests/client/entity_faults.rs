@@ -6,7 +6,7 @@ use waltz_client::legacy::Batch;
 use waltz_client::operator::OperatorRequest;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId,
+    AppendRequest, Client, DecideError, Entities, Entity, Home, LockId, NoDatabase, PartitionId,
     Partitions, Query, TransactionId, partition_of,
 };
 
@@ -111,9 +111,9 @@ async fn the_writer_applies_what_other_instances_read() {
     let sevenths: Vec<_> = (0..1000).map(|number| Some(f64::from(number) / 7.0)).collect();
     let writer = client.entities(1);
     add(&writer, "a", &sevenths).await.expect("they are added");
-    add(&writer, "b", &[Some(f64::INFINITY)]).await.expect("it is written as null");
+    assert_fails(add(&writer, "b", &[Some(f64::INFINITY)]).await, "`None` instead of `Some`");
     for lists in [writer, client.entities(1)] {
-        assert_eq!(read(&lists, "b").await, Ok(vec![None]));
+        assert_eq!(read(&lists, "b").await, Ok(vec![]));
         assert!(read(&lists, "a").await.as_ref() == Ok(&sevenths));
     }
 }
@@ -124,11 +124,9 @@ async fn another_layout_is_refused() {
     struct Moved;
     impl Entity for Moved {
         const KIND: &str = "account";
+        const HOME: Home = Home::Constant("bank");
         type Change = i64;
         fn apply(&mut self, _: &i64) {}
-        fn home(_: &str) -> &str {
-            "bank"
-        }
     }
     let (_cluster, client) = start().await;
     let early: Lists = client.entities(3);
@@ -139,7 +137,7 @@ async fn another_layout_is_refused() {
     assert_ne!(first.is_ok(), second.is_ok(), "exactly one layout is recorded");
     let recorded = if first.is_ok() { 2 } else { 4 };
     assert_fails(read(&early, "a").await, &format!("records {recorded} partitions"));
-    assert_fails(client.entities::<Moved>(recorded).read("b", |_| ()).await, "as the home of");
+    assert_fails(client.entities::<Moved>(recorded).read("b", |_| ()).await, "as the whole key");
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,11 +182,14 @@ async fn an_entity_and_a_projection_see_the_same_changes() {
     let lists = client.entities(1);
     assert_eq!((read(&lists, "a").await, projected), (Ok(vec![1, 2]), vec![1, 2]));
 
-    client.append(P, batch("4").append_lock(lock("a"))).await.expect("it is committed");
+    client
+        .append(P, batch("4").event("account").append_lock(lock("a")))
+        .await
+        .expect("it is committed");
     assert_eq!(read(&lists, "a").await, Ok(vec![1, 2, 4]));
     let end = client.end_of(P).await.expect("it is served");
     client
-        .append(P, named(batch("5").append_lock(lock("a"))).at(end))
+        .append(P, named(batch("5").event("account").append_lock(lock("a"))).at(end))
         .await
         .expect("it is committed");
     assert_fails(read(&lists, "a").await, "no label key.0");

@@ -9,9 +9,9 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use waltz_client::errors::EntityError;
 use waltz_client::testing::{TestCluster, TestClusterConfig};
-use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId, Query,
-};
+use waltz_client::{Client, DecideError, Entities, Entity, NoDatabase, PartitionId, Query};
+
+use crate::entity_support::foreign_change;
 
 const P: PartitionId = PartitionId(0);
 const LATENCY: Duration = Duration::from_millis(1);
@@ -133,8 +133,7 @@ async fn a_declined_decision_sees_the_newest_state_of_an_entity_that_its_round_d
 #[tokio::test(start_paused = true)]
 async fn a_blocked_entity_fails_only_the_decisions_that_name_it() {
     let (_cluster, client, accounts) = start().await;
-    let mistake = AppendRequest::new("?").append_lock(LockId::keyed("account", b"blocked"));
-    client.append(P, mistake).await.expect("it is committed");
+    client.append(P, foreign_change("blocked", "?")).await.expect("it is committed");
     let results =
         join_all(["a", "blocked", "b"].map(|it| transfer(&accounts, ["payer", it]))).await;
     assert!(
@@ -160,14 +159,15 @@ async fn more_decisions_than_fit_in_a_round_keep_their_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_apply_abandons_only_the_decisions_that_name_its_entity() {
+async fn a_panic_in_apply_blocks_only_the_decisions_that_name_its_entity() {
     let (_cluster, client, accounts) = start().await;
-    let poison = AppendRequest::new(POISON.to_string());
-    let poison = poison.append_lock(LockId::keyed("account", b"poisoned"));
-    client.append(P, poison).await.expect("it is committed");
+    let id = client.append(P, foreign_change("poisoned", POISON)).await.expect("it is committed");
     let results =
         join_all(["a", "poisoned", "b"].map(|it| transfer(&accounts, ["payer", it]))).await;
-    assert_eq!(results, [Ok(2), Err(EntityError::Abandoned.into()), Ok(1)]);
+    let [Ok(2), Err(DecideError::Failed(blocked)), Ok(1)] = &results[..] else {
+        panic!("{results:?}")
+    };
+    assert!(matches!(blocked, EntityError::Unreadable { id: its, .. } if *its == id), "{blocked}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,8 +177,7 @@ async fn a_contended_entity_does_not_starve_the_earlier_decisions_of_its_round()
     // Unlike an instance with entities, this writer ignores claims.
     let depositing = async {
         for _ in 0..200 {
-            let deposit = AppendRequest::new("1").append_lock(LockId::keyed("account", b"busy"));
-            rival.append(P, deposit).detach();
+            rival.append(P, foreign_change("busy", 1)).detach();
             sleep(LATENCY).await;
         }
     };

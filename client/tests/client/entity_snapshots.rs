@@ -224,6 +224,50 @@ async fn a_snapshot_of_an_earlier_release_is_the_last_resort_after_a_trim() {
     assert!(matches!(other_version, Err(EntityError::Read(FeedError::Trimmed { .. }))));
 }
 
+/// Appends a snapshot like the newest one, of a program whose `apply` gives the balance 12. Returns its mark.
+async fn append_snapshot_of_other_code(client: &Client) -> Mark {
+    let own = snapshots(client).await.pop().expect("there is a snapshot");
+    let request = AppendRequest::new(r#"{"balance":12}"#)
+        .event("waltz-snapshot")
+        .append_lock(LockId::keyed("waltz-snapshot", b"account/code/a"));
+    let request = request.label("next", own.id().mark().count().to_string());
+    let labels = own.labels().filter(|(name, _)| ["of", "fields"].contains(name));
+    let request = labels.fold(request, |request, (name, text)| request.label(name, text));
+    client.append(P, request.label("code", "other")).await.expect("it is committed");
+    own.id().mark()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_serves_other_code_only_if_the_history_is_trimmed() {
+    let (_cluster, client) = start().await;
+    let open = || client.entities::<Account<Balance>>(1).with_snapshots();
+    book_until_snapshot(&open(), -40).await;
+    let own = append_snapshot_of_other_code(&client).await;
+    assert_eq!(read(&open()).await, Ok(Balance { balance: -40 }));
+    assert_eq!(snapshots(&client).await.len(), 2, "the load has used its own snapshot");
+
+    trim(&client, own).await;
+    assert_eq!(read(&open()).await, Ok(Balance { balance: 12 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trimmed_history_still_loads_after_its_type_has_stopped_using_versions() {
+    let (_cluster, client) = start().await;
+    book_until_snapshot(&client.entities::<Account<Balance>>(1).snapshots(3), 7).await;
+    trim(&client, Mark::before(snapshots(&client).await[0].id())).await;
+    assert_eq!(read(&client.entities(1).with_snapshots()).await, Ok(Balance { balance: 7 }));
+}
+
+/// Its snapshot is over the record limit.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Oversized(String);
+
+impl State for Oversized {
+    fn book(&mut self, _: i64) {
+        self.0 = " ".repeat(2 << 20);
+    }
+}
+
 /// Returns what the check finds after two changes.
 async fn finding<S: State + Serialize>(
     open: fn(&Client) -> Entities<Account<S>>,

@@ -141,6 +141,32 @@ async fn a_final_decision_that_is_misused_hangs_or_fails_is_a_failed_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_final_decision_that_uses_an_entity_later_still_conflicts_on_its_own_lock() {
+    let (_cluster, client, worker) = start(options()).await;
+    let accounts: Accounts = client.entities(1);
+    order(&client, "a", "a1").await;
+    let job = expect(&worker, "a1").await;
+    let within = accounts.within(&job);
+    let lock = LockId::new("order", 1);
+    let mut rival = Some(client.clone());
+    job.finish_with(move |mut builder| {
+        let (within, rival) = (within.clone(), rival.take());
+        async move {
+            builder.event("done").write_lock(lock).data_bytes("again");
+            if let Some(rival) = rival {
+                builder.data_bytes("first");
+                rival.append(P, event("expired").append_lock(lock)).await.unwrap();
+            }
+            book(&within, 5, |_| {}).await.unwrap();
+            Ok(builder.commit(()))
+        }
+    });
+    job.complete(None).await.unwrap();
+    let results = find(&client, Query::new().event("done")).await;
+    assert_eq!((results[0].loaded_bytes(), balance(&client).await), (Some(&b"again"[..]), 5));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_repeated_final_decision_changes_an_entity_once() {
     let (_cluster, client, worker) = start(options()).await;
     let accounts: Accounts = client.entities(1);

@@ -291,3 +291,16 @@ fn refused_snapshots_are_counted() {
         assert_eq!(recorder.count("refused_snapshots"), 2);
     });
 }
+
+#[test]
+fn a_snapshot_over_the_record_limit_is_counted() {
+    use crate::entity_snapshots::{Oversized, book_until_snapshot, with_snapshots};
+    recorded(async |recorder| {
+        let cluster = TestCluster::with_partitions(1);
+        let client = cluster.client(NoDatabase::newest()).await;
+        book_until_snapshot(&with_snapshots::<Oversized>(&client), 1).await;
+        // The clock is paused, so this returns once no task can run.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(recorder.count("refused_snapshots"), 1);
+    });
+}

@@ -7,6 +7,7 @@ use thiserror::Error;
 use waltz_protocol::codec::hash::stable_hash;
 
 use crate::event_kind::EventKind;
+use crate::read_model;
 
 const ERASURE: &str = "waltz-erased";
 const REPAIR: &str = "waltz-repair";
@@ -116,8 +117,14 @@ impl Events {
 
     /// The declaration of a read model of entities, whose client selects the changes.
     #[doc(hidden)]
-    pub fn of_read_model() -> Self {
-        Self::new([Self::ALL, ERASURE])
+    pub fn of_read_model(handles_erasures: bool) -> Self {
+        Self::new(read_model::declaration(handles_erasures))
+    }
+
+    /// Whether this is the declaration of a read model of entities.
+    #[doc(hidden)]
+    pub fn is_of_read_model(&self) -> bool {
+        self.0.contains_key(read_model::RESOLVED_ERASURE)
     }
 
     /// Like [`Self::new`], for items from a configuration.

@@ -56,6 +56,8 @@ pub use partition::{Obstacle, PartitionProgress, ServedMount};
 pub use trial::{TrialAppend, TrialReply, TrialRequest, TrialVerdict};
 
 pub mod planted;
+#[doc(hidden)]
+pub mod read_model;
 #[cfg(any(test, feature = "planted-bugs"))]
 pub mod testing;
 #[cfg(test)]

@@ -68,4 +68,6 @@ waltz_protocol::planted_bugs! {
     ForgetUpgrade,
     /// An operator's trim removes transactions that a registered consumer still needs.
     TrimPastConsumers,
+    /// A server trims without asking the coordinator whether it knows all consumers.
+    TrimByCachedConsumers,
 }

@@ -8,7 +8,7 @@ use waltz_core::access::{Bearer, Role, TokenHash};
 use waltz_core::cluster::{
     ArchiveHold, ENTITY_HOLD, HoldsChange, MAX_CONSUMERS, MAX_HOLDS, RetentionHolds,
 };
-use waltz_core::id::{ArchiveId, LogId, Mark, PartitionId, TransactionId};
+use waltz_core::id::{ArchiveId, LogId, Mark, NodeId, PartitionId, TransactionId};
 use waltz_core::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use waltz_core::node::NodeConfig;
 use waltz_core::planted::{NodeBug, Planted};
@@ -310,4 +310,67 @@ fn the_hold_leaves_its_legacy_name_when_it_is_claimed_under_the_new_one() {
     assert!(holds(&mut rig).archives(LogId::DEFAULT).into_keys().eq([ARCHIVE_HOLD]));
     assert_eq!(rig.operate(0, advance(ARCHIVE_CONSUMER, 19)), Ok(()));
     assert_listed(&mut rig, &[(ARCHIVE_HOLD, mark(9)), (ARCHIVE_CONSUMER, mark(19))]);
+}
+
+#[test]
+fn retention_spares_a_consumer_that_its_server_has_not_heard_of() {
+    check_retention_with_late_metadata(Planted::NONE);
+}
+
+#[test]
+#[should_panic(expected = "the consumer was acknowledged")]
+fn retention_by_cached_consumers_is_detected() {
+    check_retention_with_late_metadata(Planted::bug(NodeBug::TrimByCachedConsumers));
+}
+
+fn check_retention_with_late_metadata(planted: Planted) {
+    let (mut rig, client) = with_unheard_consumer(planted, Some(1));
+    client.grow(&mut rig, 1, 9);
+    client.grow(&mut rig, 10, 10);
+    rig.deliver_metadata(1);
+    assert_eq!(rig.partition().start, mark(0), "the consumer was acknowledged");
+    assert_eq!(rig.operate(0, advance("audit", 9)), Ok(()));
+    assert_eq!(rig.partition().start, mark(9));
+}
+
+#[test]
+fn an_operators_trim_spares_a_consumer_that_its_server_has_not_heard_of() {
+    check_trim_with_late_metadata(Planted::NONE);
+}
+
+#[test]
+#[should_panic(expected = "the consumer was acknowledged")]
+fn an_operators_trim_by_cached_consumers_is_detected() {
+    check_trim_with_late_metadata(Planted::bug(NodeBug::TrimByCachedConsumers));
+}
+
+fn check_trim_with_late_metadata(planted: Planted) {
+    let (mut rig, client) = with_unheard_consumer(planted, None);
+    client.grow(&mut rig, 1, 9);
+    let conn = rig.dial(1);
+    let request = trim(9, TrimOptions::default());
+    rig.ask(1, conn, ClientRequest::Operate { call: 1000, request }, Bytes::new());
+    rig.deliver_metadata(1);
+    assert_eq!(rig.partition().start, Mark::NONE, "the consumer was acknowledged");
+    let is_refusal = |(reply, _): &(ServerReply, Bytes)| {
+        matches!(reply, ServerReply::Operated { call: 1000, result: Err(refusal) }
+            if refusal.to_string().contains("\"audit\" still needs transaction 1"))
+    };
+    assert!(rig.heard.iter().any(is_refusal), "{:?}", rig.heard);
+}
+
+/// The first node coordinates, and has acknowledged a consumer that has applied the only transaction. The second node
+/// serves the partition with a valid lease, but has not heard of that consumer.
+fn with_unheard_consumer(planted: Planted, retained_bytes: Option<u64>) -> (Rig, Mounted) {
+    let mut rig = Rig::with(2, 1, |config| {
+        config.planted = planted;
+        config.roles.server = config.node != NodeId(1);
+        config.partition.retention.bytes = retained_bytes;
+    });
+    let client = Mounted::new(&mut rig);
+    assert_eq!(client.owner, 1);
+    client.grow(&mut rig, 0, 1);
+    rig.delay_metadata(1);
+    assert_eq!(rig.operate(0, advance("audit", 0)), Ok(()));
+    (rig, client)
 }

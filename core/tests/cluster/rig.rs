@@ -38,6 +38,8 @@ struct Host {
     /// Whether its disk answers, and what it owes if it does not.
     syncs: bool,
     owed: (Option<Ticket>, Vec<(Ticket, Place)>),
+    /// What the coordinator has sent it, while that is held back.
+    delayed: Option<Vec<Input>>,
 }
 
 /// A node and its flight recorder.
@@ -109,6 +111,7 @@ impl Rig {
                 paused_until: Time::ZERO,
                 syncs: true,
                 owed: (None, Vec::new()),
+                delayed: None,
             }
         });
         let mut rig = Self {
@@ -255,6 +258,18 @@ impl Rig {
         }
     }
 
+    /// Holds back the coordinator's messages to a node.
+    pub(crate) fn delay_metadata(&mut self, index: usize) {
+        self.hosts[index].delayed = Some(Vec::new());
+    }
+
+    /// Delivers them.
+    pub(crate) fn deliver_metadata(&mut self, index: usize) {
+        let host = &mut self.hosts[index];
+        host.inputs.extend(host.delayed.take().expect("they were held back"));
+        self.run(Duration::from_millis(20));
+    }
+
     /// The nodes that are alive.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.recorded().map(|recorded| &recorded.node)
@@ -395,7 +410,16 @@ impl Rig {
         let Some(to) = self.ends.get(&from) else { return };
         match (*to, from) {
             (End::Node(to, conn), _) => {
-                self.hosts[to].inputs.push_back(Input::Received { conn, frame });
+                let host = &mut self.hosts[to];
+                match &mut host.delayed {
+                    Some(delayed)
+                        if let Ok((Message::FromCoordinator(_), _)) =
+                            frame.clone().open(Version::NEWEST) =>
+                    {
+                        delayed.push(Input::Received { conn, frame })
+                    }
+                    _ => host.inputs.push_back(Input::Received { conn, frame }),
+                }
             }
             (End::Client(_), End::Client(_)) => unreachable!("clients don't meet"),
             (End::Client(_), End::Node(index, conn)) => {

@@ -35,12 +35,20 @@ pub struct Policy {
     pub backoff: Duration,
     pub max_backoff: Duration,
     pub timeout: Duration,
+    /// Whether a job whose attempts are used up is handed out as *exhausted*, and not parked. The caller then runs the
+    /// application's function that ends such jobs, in place of the handler.
+    pub hands_out_exhausted: bool,
 }
 
 impl Policy {
     /// The wait after this attempt has failed, or `None` if it was the last one.
     pub(crate) fn backoff_after(&self, attempt: u32) -> Option<Duration> {
-        let doubled = self.backoff.saturating_mul(1 << (attempt - 1).min(31));
-        (attempt < self.attempts).then(|| doubled.min(self.max_backoff).max(self.backoff).min(YEAR))
+        (attempt < self.attempts).then(|| self.wait_after(attempt))
+    }
+
+    /// The wait after so many failures, of which there must be at least one.
+    pub(crate) fn wait_after(&self, failures: u32) -> Duration {
+        let doubled = self.backoff.saturating_mul(1 << (failures - 1).min(31));
+        doubled.min(self.max_backoff).max(self.backoff).min(YEAR)
     }
 }

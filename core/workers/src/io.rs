@@ -217,10 +217,16 @@ pub struct Assignment {
     pub record: Record,
     /// One more than the number of recorded failures.
     pub number: u32,
+    /// How many of the job's results have had a conflict in this process, in a row.
+    pub conflicts: u32,
     pub definitions: Arc<Definitions>,
     /// Whether all other attempts of the client have to end before this one begins.
     pub runs_alone: bool,
     pub lacks_key: bool,
+    /// If the job's attempts are used up, the reason of its last failure. The handler must not run then.
+    pub exhausted: Option<String>,
+    /// The log has all finished [parts](crate::parts) of the job up to this mark.
+    pub parts_upto: Mark,
 }
 
 /// Each of these ends with exactly one [`IoOutcome`], unless its partition is unloaded first.
@@ -318,6 +324,8 @@ pub enum Report {
 pub enum Problem {
     /// The job waits for a process with a newer definition.
     Outdated(TransactionId),
+    /// The job has met a change that this process can't read, and waits for a process that can.
+    UnreadableChange(TransactionId),
     /// This parked job has the worker's old key, so all jobs with the new key wait for it.
     OldKey(TransactionId),
     /// A timer is overdue because the partition's commit time stands still.

@@ -7,6 +7,7 @@
 //! - jobs with the same key start in order, each after the application has applied the results of the earlier ones;
 //! - a timer does not fire before its deadline, and the result of a cancelled timer is not committed;
 //! - while one process is alive and the log is available, every job is finished or parked;
+//! - a job that meets a change which its process can't read uses no attempt, and moves to a process that can;
 //! - a worker without jobs appends nothing.
 //!
 //! ```text
@@ -27,6 +28,7 @@ mod io;
 mod machine;
 mod member;
 pub mod opening;
+pub mod parts;
 pub mod planted;
 pub mod queue;
 mod record;

@@ -40,6 +40,20 @@ waltz_protocol::planted_bugs! {
     RetryInOneProcess,
     /// A job is retried although its handler has called the failure final.
     RetryFinalFailure,
+    /// A job whose attempts are used up is parked, although the application has a function that ends it.
+    ParkExhaustedJob,
+    /// The handler of an exhausted job runs again after the function that ends the job has failed.
+    ForgetExhaustion,
+    /// A change that the process can't read fails the attempt.
+    UnreadableUsesAttempt,
+    /// A process keeps the slot of a job whose change it can't read.
+    UnreadableKeepsSlot,
+    /// The failures of a job's finished part count against its next part.
+    PartInheritsFailures,
+    /// The result of a job's part is committed without a record of that part.
+    PartLeavesNoTrace,
+    /// A process passes over a type of change that a newer release has added to the worker's subscription.
+    PassOverAddedChange,
     /// The errors of failed jobs don't make a worker's checkpoints rarer.
     CheckpointIgnoresItsSize,
     /// All members of a large roster answer every join.

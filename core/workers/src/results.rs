@@ -52,6 +52,8 @@ pub enum Outcome {
     Stale(String),
     /// The handler says that no retry can help.
     FinalFailure(String),
+    /// The job has met a change that this process can't read. It waits, and uses no attempt.
+    Unreadable(String),
     /// The worker itself knows that no retry can help. The log stores this reason.
     Hopeless(String),
 }
@@ -76,6 +78,8 @@ pub struct Output {
     pub timer: Option<LockId>,
     /// Whether the application's client commits it, and not the member. Without a request, it stands for a final decision.
     pub is_submitted: bool,
+    /// Where the job goes on, if this is the result of a [part](crate::parts) that is not the last one.
+    pub next_part: Option<usize>,
 }
 
 impl Output {
@@ -109,12 +113,18 @@ impl Output {
             read_at,
             timer: timer.map(|key| name.timer_lock(key).id()),
             is_submitted: false,
+            next_part: None,
         }
     }
 
     /// A conditional result has a mark and conflicts of its own, so it can't share an append with other results.
     pub fn is_conditional(&self) -> bool {
         self.unless.is_some() || self.request.as_ref().is_some_and(Request::has_checked_locks)
+    }
+
+    /// Whether the result needs a progress record of its own.
+    pub(crate) fn is_sent_alone(&self) -> bool {
+        self.is_conditional() || self.next_part.is_some()
     }
 
     /// Whether a client that tries its decisions in the database has to submit this result, so that it is tried too.
@@ -172,6 +182,8 @@ pub enum Verdict {
     Refused(String),
     /// The final decision has failed, and says that no retry can help.
     Hopeless(String),
+    /// The final decision has met a change that this process can't read.
+    Unreadable(String),
     /// The attempt no longer has its job.
     Lost,
 }
@@ -183,6 +195,7 @@ pub enum AttemptError {
     Conflict(TransactionId),
     Stale(String),
     Refused(String),
+    Unreadable(String),
     InDoubt,
 }
 
@@ -221,6 +234,9 @@ impl fmt::Display for Discard {
             }
             Self::Error(AttemptError::Refused(error)) => {
                 write!(f, "because it was refused: {error}")
+            }
+            Self::Error(AttemptError::Unreadable(error)) => {
+                write!(f, "because its final decision has met an unreadable change: {error}")
             }
             Self::Error(AttemptError::InDoubt) => {
                 write!(f, "unless it has reached the log; the worker got no answer")

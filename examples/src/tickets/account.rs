@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use waltz_client::Entity;
+use waltz_client::{Entity, Home};
 
 use super::Order;
 
@@ -43,6 +43,8 @@ pub struct Account {
 
 impl Entity for Account {
     const KIND: &str = "account";
+    /// Any two of them can be in one decision.
+    const HOME: Home = Home::Constant("bank");
     type Change = AccountChange;
 
     fn apply(&mut self, change: &AccountChange) {
@@ -51,11 +53,6 @@ impl Entity for Account {
             AccountChange::Booked(amount) => self.balance += amount,
             AccountChange::Settled(order, payment) => _ = self.payments.insert(order, payment),
         }
-    }
-
-    /// Any two of them can be in one decision.
-    fn home(_: &str) -> &str {
-        "bank"
     }
 }
 

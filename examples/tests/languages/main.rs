@@ -114,6 +114,16 @@ async fn the_tests_of_the_billing_service_pass() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs a wheel and a jar"]
+async fn the_tests_of_the_marketplace_pass() -> anyhow::Result<()> {
+    waltz_databases::install(Kind::Postgres.programs())?;
+    let mut pytest = Command::new("pytest");
+    pytest.args(["--quiet", "-p", "no:django", "examples/marketplace"]).current_dir(root());
+    pytest.env("WALTZ_TEST_RUST_MARKETPLACE", env!("CARGO_BIN_EXE_marketplace"));
+    run(pytest).await
+}
+
+#[tokio::test]
 #[ignore = "needs a wheel and the consumer programs"]
 async fn the_conformance_suite_passes() -> anyhow::Result<()> {
     // The suite starts its own servers, because it promotes and reconfigures them.

@@ -8,6 +8,8 @@
 
 pub mod checks;
 pub mod command;
+pub mod contents;
+pub mod entities;
 pub mod health;
 pub mod logs;
 pub mod node;

@@ -81,7 +81,11 @@ impl StalledService {
         let Some((error, remedy)) = Remedy::split_off(error, id) else { return };
         self.error = Some(error.to_owned());
         self.remedy = Some(remedy.to_string());
-        self.skip = if let Remedy::Skip(value) = remedy { Some(value) } else { None };
+        self.skip = match remedy {
+            Remedy::Skip(value) => Some(value),
+            Remedy::Repair { skip, .. } => skip,
+            _ => None,
+        };
     }
 }
 

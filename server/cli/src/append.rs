@@ -41,9 +41,14 @@ use crate::signals::DeferredSignal;
 
 /// Lines of standard input that are in flight at once.
 const PIPELINE: usize = 1024;
+/// No more lines are read while so much data is in flight. A server refuses appends from twice as much on.
+const PIPELINE_BYTES: usize = 8 << 20;
 
 /// Silence after which it is said that the cluster is waited for.
 const QUIET: Duration = Duration::from_secs(3);
+
+/// How much of standard input is read at once. Each read is handed to another thread and back.
+const INPUT_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("input").required(true).multiple(false))]
@@ -268,9 +273,10 @@ impl Appender {
     }
 
     async fn append_lines(&mut self, signal: &mut DeferredSignal) {
-        let input = BufReader::new(tokio::io::stdin());
+        let input = BufReader::with_capacity(INPUT_BYTES, tokio::io::stdin());
         let mut lines = Lines::new(input, self.args.max_record as usize);
         let mut window = Window::new();
+        let mut bytes_in_flight = 0;
         let mut tally = Tally::default();
         let mut is_open = true;
         let mut has_given_up = false;
@@ -288,10 +294,12 @@ impl Appender {
                         tally.interrupt();
                     }
                 }
-                (line, answer) = window.next(), if !window.is_empty() => {
-                    tally.add(line, self.on_answer(answer).await);
-                    while let Some((line, answer)) = window.next_ready().await {
+                oldest = window.next(), if !window.is_empty() => {
+                    let mut ended = Some(oldest);
+                    while let Some(((line, bytes), answer)) = ended {
+                        bytes_in_flight -= bytes;
                         tally.add(line, self.on_answer(answer).await);
+                        ended = window.next_ready().await;
                     }
                     self.flush();
                     is_open &= self.unanswered.is_none();
@@ -308,7 +316,7 @@ impl Appender {
                     is_waiting = true;
                     self.say_waiting();
                 }
-                line = lines.next(), if is_open && window.len() < PIPELINE => match line {
+                line = lines.next(), if is_open && window.len() < PIPELINE && bytes_in_flight < PIPELINE_BYTES => match line {
                     // The same Ctrl-C ends the program that writes the input, perhaps in the middle of this line.
                     _ if signal.has_come() => {
                         is_open = false;
@@ -320,7 +328,9 @@ impl Appender {
                             quiet.as_mut().reset(Instant::now() + QUIET);
                         }
                         let number = tally.read(&line);
-                        window.push(number, self.send(line, |request| request));
+                        let bytes = if let Line::Data(data) = &line { data.len() } else { 0 };
+                        bytes_in_flight += bytes;
+                        window.push((number, bytes), self.send(line, |request| request));
                     }
                     Ok(None) => is_open = false,
                     Err(error) => {

@@ -329,7 +329,7 @@ impl Printer {
             true => Some(transaction.bytes().await?),
             false => None,
         };
-        let row = Row::of(transaction, partition, data.as_deref());
+        let row = Row::of(transaction, partition, data.as_ref());
         if self.args.server.json {
             return Ok(self.output.json(&row)?);
         }

@@ -7,6 +7,7 @@ use waltz_admin::command::output::{Output, Table};
 use waltz_admin::timeline::{
     DEFAULT_SCAN, DEFAULT_TRANSACTIONS, Entry, Limits, Subject, Timeline, UnfinishedJob, timeline,
 };
+use waltz_admin::workers::JobId;
 use waltz_client::{NoDatabase, PartitionId};
 use waltz_core::text::escape::Quoted;
 
@@ -30,6 +31,10 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "N", default_value_t = DEFAULT_TRANSACTIONS)]
     limit: usize,
 
+    /// Show only the key's transactions that are older than this one
+    #[arg(long, value_name = "PARTITION/ID")]
+    before: Option<JobId>,
+
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -40,6 +45,7 @@ pub async fn run(args: HistoryArgs) -> anyhow::Result<Exit> {
         partition: args.partition.map(PartitionId),
         scan: args.scan,
         transactions: args.limit,
+        before: args.before,
     };
     let found = timeline(&client, &args.subject, limits).await?;
     client.close().await;
@@ -53,6 +59,7 @@ pub async fn run(args: HistoryArgs) -> anyhow::Result<Exit> {
 }
 
 fn print(timeline: Timeline, output: &mut Output) -> std::io::Result<()> {
+    let has_cut = timeline.entries.iter().any(|entry| entry.cut);
     let mut entries = Table::new("time, transaction, what happened");
     for Entry { time, partition, id, text, detail, .. } in timeline.entries {
         let text = if detail.is_empty() { text } else { format!("{text}: {detail}") };
@@ -62,8 +69,29 @@ fn print(timeline: Timeline, output: &mut Output) -> std::io::Result<()> {
         true => output.line("no transaction was found")?,
         false => output.line(entries)?,
     }
+    let jobs = unfinished_table(timeline.unfinished);
+    if !jobs.is_empty() {
+        output.paragraph(jobs)?;
+    }
+    let related: Vec<_> = timeline.related.iter().map(|key| Quoted(key).to_string()).collect();
+    if !related.is_empty() {
+        output.paragraph(format_args!("keys: {}", related.join(", ")))?;
+    }
+    if has_cut {
+        output.line("long data is cut; `waltz feed --data` prints all of it")?;
+    }
+    if let Some(older) = &timeline.older {
+        output.line(format_args!("for older transactions, add --before {older}"))?;
+    }
+    timeline
+        .notes
+        .iter()
+        .try_for_each(|note| output.line(format_args!("may be incomplete: {note}")))
+}
+
+pub(crate) fn unfinished_table(unfinished: Vec<UnfinishedJob>) -> Table {
     let mut jobs = Table::new("unfinished job, worker, state, next, error");
-    for UnfinishedJob { worker, job } in timeline.unfinished {
+    for UnfinishedJob { worker, job } in unfinished {
         jobs.row([
             job.job,
             worker,
@@ -72,15 +100,5 @@ fn print(timeline: Timeline, output: &mut Output) -> std::io::Result<()> {
             job.error.unwrap_or_default(),
         ]);
     }
-    if !jobs.is_empty() {
-        output.paragraph(jobs)?;
-    }
-    let related: Vec<_> = timeline.related.iter().map(|key| Quoted(key).to_string()).collect();
-    if !related.is_empty() {
-        output.paragraph(format_args!("keys: {}", related.join(", ")))?;
-    }
-    timeline
-        .notes
-        .iter()
-        .try_for_each(|note| output.line(format_args!("may be incomplete: {note}")))
+    jobs
 }

@@ -11,6 +11,7 @@ pub mod archive;
 pub mod backup;
 pub mod consumer;
 pub mod disk;
+pub mod entity;
 pub mod feed;
 pub mod history;
 pub mod progress;

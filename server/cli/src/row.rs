@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
+use waltz_admin::contents::{Data, ShownContents};
 use waltz_client::Transaction;
-use waltz_client::legacy::Batch;
 use waltz_core::text::escape::Quoted;
 
 /// One transaction.
 #[derive(Debug, Serialize)]
-pub(crate) struct Row {
+pub(crate) struct Row<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     partition: Option<u32>,
     id: u64,
@@ -21,55 +20,34 @@ pub(crate) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<String>,
+    event: Option<&'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    tags: Vec<String>,
+    tags: Vec<&'a str>,
     /// The first and last id of its atomic group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<[u64; 2]>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    labels: BTreeMap<String, String>,
+    labels: BTreeMap<&'a str, &'a str>,
     #[serde(flatten)]
-    data: Option<Data>,
-    /// The records, if the data is a batch. JSON has them in addition to the data.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    records: Option<Vec<Record>>,
-}
-
-#[derive(Debug, Serialize)]
-struct Record {
-    header: u32,
+    data: Option<Data<'a>>,
+    /// JSON has the records of a batch in addition to its data.
     #[serde(flatten)]
-    data: Data,
+    contents: ShownContents,
 }
 
-#[derive(Debug, Serialize)]
-enum Data {
-    #[serde(rename = "data")]
-    Text(String),
-    #[serde(rename = "data_base64")]
-    Base64(String),
-}
+/// Displays data with its backslashes doubled, so that none looks like the escape of a control character.
+struct Unambiguous<'a>(&'a Data<'a>);
 
-impl Data {
-    fn of(data: &[u8]) -> Self {
-        match std::str::from_utf8(data) {
-            Ok(text) => Self::Text(text.to_owned()),
-            Err(_) => Self::Base64(BASE64_STANDARD.encode(data)),
-        }
-    }
-}
-
-impl fmt::Display for Data {
+impl fmt::Display for Unambiguous<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Text(text) => write!(f, "{}", text.escape_debug()),
-            Self::Base64(bytes) => write!(f, "base64:{bytes}"),
+        match self.0 {
+            Data::Text(text) if text.contains('\\') => f.write_str(&text.replace('\\', r"\\")),
+            data => data.fmt(f),
         }
     }
 }
 
-impl Row {
+impl<'a> Row<'a> {
     /// The head of the columns.
     pub(crate) fn head(has_partition: bool, has_data: bool) -> String {
         let partition = if has_partition { "partition  " } else { "" };
@@ -79,30 +57,26 @@ impl Row {
 
     /// The row of a transaction; with its partition and its data if they are to be shown.
     pub(crate) fn of(
-        transaction: &Transaction,
+        transaction: &'a Transaction,
         partition: Option<u32>,
-        data: Option<&[u8]>,
+        data: Option<&'a Bytes>,
     ) -> Self {
-        let batch = data.and_then(|data| Batch::read(&data.to_vec().into()).ok());
-        let records = batch.map(|all| {
-            all.iter().map(|one| Record { header: one.header, data: Data::of(&one.data) }).collect()
-        });
         Self {
             partition,
             id: transaction.id().0,
             header: transaction.header(),
             time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
-            event: transaction.event().map(str::to_owned),
-            tags: transaction.tags().map(str::to_owned).collect(),
+            event: transaction.event(),
+            tags: transaction.tags().collect(),
             group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
-            labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
-            data: data.map(Data::of),
-            records,
+            labels: transaction.labels().collect(),
+            data: data.map(|data| Data::of(data)),
+            contents: ShownContents::of(transaction, data.unwrap_or(&Bytes::new()), None),
         }
     }
 }
 
-impl fmt::Display for Row {
+impl fmt::Display for Row<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(partition) = self.partition {
             write!(f, "{partition:>9}  ")?;
@@ -119,14 +93,18 @@ impl fmt::Display for Row {
         if !words.is_empty() {
             write!(f, "  [{}]", words.join(" "))?;
         }
-        match (&self.records, &self.data) {
+        let ShownContents { records, summary, .. } = &self.contents;
+        match (records, &self.data) {
             (Some(records), _) => {
-                write!(f, "  batch of {}", records.len())?;
+                match summary {
+                    Some(summary) => write!(f, "  {summary}")?,
+                    None => write!(f, "  batch of {}", records.len())?,
+                }
                 records
                     .iter()
-                    .try_for_each(|Record { header, data }| write!(f, " | {header}: {data}"))
+                    .try_for_each(|it| write!(f, " | {}{}", it.prefix(), Unambiguous(&it.data)))
             }
-            (None, Some(data)) => write!(f, "  {data}"),
+            (None, Some(data)) => write!(f, "  {}", Unambiguous(data)),
             (None, None) => Ok(()),
         }
     }

@@ -49,6 +49,9 @@ pub enum Command {
     Feed(feed::FeedArgs),
     /// Show what happened to one key: its events, timers, messages and job attempts
     History(waltz_cli::history::HistoryArgs),
+    /// Show entities and their changes without the application's code, or repair a change
+    #[command(subcommand)]
+    Entity(waltz_cli::entity::EntityCommand),
     /// Show partitions, their servers and their replicas
     Status(status::StatusArgs),
     /// Operate a cluster: its nodes, logs, partitions and replicas

@@ -44,6 +44,10 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Append(args) => beside_its_client(append::run(args)),
         Command::Feed(args) => beside_its_client(feed::run(args)),
         Command::History(args) => beside_its_client(waltz_cli::history::run(args)),
+        Command::Entity(command) => beside_its_client(advising(
+            command.advice_if_interrupted(),
+            waltz_cli::entity::run(command),
+        )),
         Command::Status(args) => beside_its_client(status::run(args)),
         Command::Admin(command) => {
             beside_its_client(advising(command.advice_if_interrupted(), admin::run(command)))

@@ -33,7 +33,7 @@ pub(super) fn bytes(kind: HeaderValue, bytes: Bytes) -> Response {
 }
 
 /// Adds to an answer what it does not say itself.
-pub(super) async fn with_care(mut response: Response) -> Response {
+pub(super) fn with_care(mut response: Response) -> Response {
     for (name, value) in CAREFUL {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }

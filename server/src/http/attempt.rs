@@ -7,8 +7,8 @@ use serde::Serialize;
 use tokio::time::Instant;
 use waltz_client::errors::{AppendError, ClientError, FetchError, OnceError};
 use waltz_client::{
-    AppendRequest, AppendedOnce, ConditionalAppend, LockId, PartitionId, Query, Resolution,
-    TransactionId,
+    AppendRequest, AppendedOnce, ConditionalAppend, CreationId, LockId, PartitionId, Query,
+    Resolution, TransactionId,
 };
 
 use super::append_request::Wanted;
@@ -44,37 +44,34 @@ pub(super) async fn append(
     partition: PartitionId,
     wanted: &Wanted,
 ) -> Result<InLog, Refusal> {
-    let attempt =
-        Attempt::prepare(caller, partition, std::slice::from_ref(wanted), Instant::now() + TIMEOUT)
-            .await?;
+    let members = std::slice::from_ref(wanted);
+    let (attempt, append) =
+        Attempt::prepare(caller, partition, members, Instant::now() + TIMEOUT).await?;
     // Other requests share the caller's client, and must not wait for this one's search.
-    let attempt = Attempt { append: attempt.append.unordered(), ..attempt };
-    attempt.settle(attempt.send().await).await
+    attempt.settle(append.unordered().run().await).await
 }
 
-/// One transaction or atomic group of a caller. The steps are separate so that many can be sent together, in order.
+/// Translates the outcome of one transaction or atomic group of a caller.
 pub(super) struct Attempt<'a> {
     caller: &'a Caller,
     partition: PartitionId,
     members: &'a [Wanted],
-    append: ConditionalAppend<'a>,
-    log: String,
+    log: CreationId,
 }
 
-/// The result of sending it once.
-pub(super) type Sent = Result<AppendedOnce, AppendError>;
+type Outcome = Result<AppendedOnce, OnceError>;
 
 impl<'a> Attempt<'a> {
-    /// Does all that has to be done before it is sent. `members` is not empty, and at most one has a request name.
+    /// Builds the append, for the caller to run. `members` is not empty, and at most one has a request name.
     ///
     /// # Errors
-    /// When it is over a limit, its marks are not of this log, or the log can't be searched.
+    /// When it is over a limit, or its marks are not of this log.
     pub(super) async fn prepare(
         caller: &'a Caller,
         partition: PartitionId,
         members: &'a [Wanted],
         until: Instant,
-    ) -> Result<Self, Refusal> {
+    ) -> Result<(Self, ConditionalAppend<'a>), Refusal> {
         members.iter().try_for_each(|wanted| wanted.check_size(caller.record_limit))?;
         time_left(until)?;
         let (log, _) = caller.follow(partition).await?;
@@ -95,23 +92,17 @@ impl<'a> Attempt<'a> {
             .iter()
             .filter_map(|wanted| Some(wanted.unless.as_ref()?.0.clone()))
             .reduce(Query::or);
-        let mut append =
+        let append =
             ConditionalAppend::new(&caller.client, partition, request, name, unless.as_ref())?;
-        append.look_back().await?;
-        Ok(Self { caller, partition, members, append, log: history.log() })
+        Ok((Self { caller, partition, members, log }, append))
     }
 
-    /// Sends it when the future is first polled, unless it was found in the log.
-    pub(super) async fn send(&self) -> Sent {
-        self.append.send().await
-    }
-
-    /// Resolves a conflict or an outcome in doubt.
+    /// Explains a conflict, and resolves an outcome in doubt.
     ///
     /// # Errors
     /// As [`append`].
-    pub(super) async fn settle(&self, sent: Sent) -> Result<InLog, Refusal> {
-        let AppendedOnce { id, is_repeated } = match self.append.settle(sent).await {
+    pub(super) async fn settle(&self, outcome: Outcome) -> Result<InLog, Refusal> {
+        let AppendedOnce { id, is_repeated } = match outcome {
             Ok(appended) => appended,
             Err(OnceError::Append(AppendError::Conflict { id, lock, exact })) => {
                 return Err(self.refuse(id, lock, exact));
@@ -141,7 +132,7 @@ impl<'a> Attempt<'a> {
         Ok(InLog {
             partition: self.partition.0,
             id: id.0,
-            log: self.log.clone(),
+            log: self.log.to_string(),
             repeated: is_repeated,
             warning,
         })
@@ -197,8 +188,8 @@ impl<'a> Attempt<'a> {
     ///
     /// # Errors
     /// As [`append`].
-    pub(super) async fn settle_members(&self, sent: Sent) -> Result<Vec<InLog>, Refusal> {
-        let last = self.settle(sent).await?;
+    pub(super) async fn settle_members(&self, outcome: Outcome) -> Result<Vec<InLog>, Refusal> {
+        let last = self.settle(outcome).await?;
         let first = if last.repeated && self.members.len() > 1 {
             let stored = self.caller.client.fetch(self.partition, TransactionId(last.id)).await?;
             stored.group().map_or(last.id, |ids| ids.start().0)

@@ -15,6 +15,14 @@ pub(super) const MARK_LIST_BYTES: usize = 4096;
 pub(super) const REPEATS: usize = 8192;
 /// The most transactions of one request.
 pub(super) const TRANSACTIONS: usize = 1000;
+/// The most entities of one decision.
+pub(super) const ENTITIES: usize = 100;
+/// The most changes that one request appends to one entity.
+pub(super) const CHANGES: usize = 1000;
+/// The most changes of a repair. It replaces a whole transaction, which may hold many decisions.
+pub(super) const REPLACEMENTS: usize = 65_536;
+/// The longest reason for a repair, in bytes.
+pub(super) const REASON_BYTES: usize = 4096;
 /// The longest body of an operation, in bytes. It is enough to list every partition of a cluster.
 pub(super) const OPERATION_BYTES: usize = 64 << 10;
 

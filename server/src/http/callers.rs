@@ -19,6 +19,7 @@ use waltz_client::{
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::secret::Secret;
 
+use super::cursors::Cursors;
 use super::ends::SharedEnds;
 use super::overview::Newest;
 use super::refusal::Refusal;
@@ -160,6 +161,7 @@ pub(super) struct Caller {
     pub(super) had_others: bool,
     /// The largest record that this node takes, in bytes.
     pub(super) record_limit: u32,
+    pub(super) cursors: Arc<Cursors>,
     logs: Arc<Logs>,
     ends: SharedEnds,
     choosing: tokio::sync::Mutex<()>,
@@ -187,6 +189,7 @@ impl Caller {
             name: name.to_owned(),
             had_others,
             record_limit,
+            cursors: Arc::default(),
             logs,
             ends: SharedEnds::default(),
             choosing: Default::default(),
@@ -205,6 +208,14 @@ impl Caller {
     /// When it has not, or no node answers.
     pub(super) async fn require_writer(&self) -> Result<(), Refusal> {
         self.writer_check.run(&self.client).await
+    }
+
+    /// Like [`Self::require_writer`], but trusts an earlier success. It is for requests whose appends this client sends.
+    ///
+    /// # Errors
+    /// When the token lacks the role, or no node answers.
+    pub(super) async fn require_writer_once(&self) -> Result<(), Refusal> {
+        if self.writer_check.has_passed() { Ok(()) } else { self.require_writer().await }
     }
 
     /// Makes sure that a mark can't be one of a log that had the name before.

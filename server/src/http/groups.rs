@@ -1,10 +1,9 @@
 //! Completes atomic groups for the pages and feeds that ask for `groups=whole`.
 
-use futures_util::TryStreamExt;
 use waltz_client::errors::FetchError;
 use waltz_client::{Client, Mark, Transaction};
 
-use super::log::stretch;
+use super::log::{RangeReader, feed_for};
 
 /// Reads the parameter `groups`: whether a reader gets each atomic group in one piece.
 pub(super) fn read_groups(text: &str) -> Result<bool, &'static str> {
@@ -25,5 +24,12 @@ pub(super) async fn rest_of_group(
     client: &Client,
     member: &Transaction,
 ) -> Result<Vec<Transaction>, FetchError> {
-    stretch(client, member.partition(), member.id().mark(), group_end(member)).try_collect().await
+    let range = member.id().mark()..group_end(member);
+    let feed = feed_for(client, member.partition(), range.clone());
+    let mut reader = RangeReader::new(client, member.partition(), range, feed);
+    let mut rest = Vec::new();
+    while let Some(member) = reader.next().await? {
+        rest.push(member);
+    }
+    Ok(rest)
 }

@@ -3,15 +3,14 @@
 
 use axum::http::request::Parts;
 use axum::response::Response;
-use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use waltz_client::PartitionId;
+use waltz_client::{ConditionalAppend, PartitionId};
 
 use super::answer::json;
 use super::append_request::{Posted, Wanted};
-use super::attempt::{Attempt, InLog, Sent, TIMEOUT};
+use super::attempt::{Attempt, InLog, TIMEOUT};
 use super::bounds::TRANSACTIONS;
 use super::callers::Caller;
 use super::lists::List;
@@ -121,17 +120,26 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, Refusal> {
     })
 }
 
-/// Sends them together, in their order. What has to search the log does so one at a time.
+/// Sends them together, in their order.
 pub(super) async fn append(caller: &Caller, all: &[Unit]) -> Response {
     let until = Instant::now() + TIMEOUT;
     let mut attempts = Vec::with_capacity(all.len());
+    let mut appends = Vec::with_capacity(all.len());
     for (partition, wanted) in all {
-        attempts.push(Attempt::prepare(caller, *partition, wanted, until).await);
+        let prepared = Attempt::prepare(caller, *partition, wanted, until).await;
+        attempts.push(prepared.map(|(attempt, append)| {
+            appends.push(append);
+            attempt
+        }));
     }
-    let sent = join_all(attempts.iter().map(send).collect::<Vec<_>>()).await;
+    let mut outcomes = ConditionalAppend::run_together(appends).await.into_iter();
     let mut results = Vec::with_capacity(all.len());
-    for ((attempt, sent), (_, members)) in attempts.into_iter().zip(sent).zip(all) {
-        match async { attempt?.settle_members(sent?).await }.await {
+    for (attempt, (_, members)) in attempts.into_iter().zip(all) {
+        let settled = match attempt {
+            Ok(attempt) => attempt.settle_members(outcomes.next().expect("each append ends")).await,
+            Err(refusal) => Err(refusal),
+        };
+        match settled {
             Ok(appended) => results.extend(appended.into_iter().map(|member| Ended {
                 status: 201,
                 appended: Some(member),
@@ -145,8 +153,4 @@ pub(super) async fn append(caller: &Caller, all: &[Unit]) -> Response {
         }
     }
     json(&Answered { results })
-}
-
-async fn send(attempt: &Result<Attempt<'_>, Refusal>) -> Result<Sent, Refusal> {
-    Ok(attempt.as_ref().map_err(Refusal::clone)?.send().await)
 }

@@ -7,6 +7,7 @@
 //!                                             ├─ reading   pages, histories, long polls, one transaction
 //!                                             ├─ search    the newest transactions that pass a filter
 //!                                             ├─ feed      server-sent events, NDJSON
+//!                                             ├─ entities  an entity's changes, and appends on condition of versions
 //!                                             ├─ operations  admin operations
 //!                                             ├─ workers   hosted workers, which have a client for each log
 //!                                             └─ overview  the whole cluster, for the console's page
@@ -22,7 +23,9 @@ mod bounds;
 mod callers;
 mod console;
 mod consumers;
+mod cursors;
 mod ends;
+mod entities;
 mod feed;
 mod filter;
 mod groups;
@@ -44,6 +47,7 @@ mod request_names;
 mod routes;
 mod search;
 mod shutdown;
+mod text_filter;
 mod timeline;
 mod transaction_json;
 mod trend;
@@ -57,7 +61,7 @@ use std::time::Duration;
 use callers::Callers;
 use guard::Guard;
 use routes::{Front, router};
-use waltz_client::operator::Limits;
+use waltz_client::operator::{Limits, NodeId};
 use waltz_client::{ClientConfig, FeedMode};
 use waltz_runtime_tokio::Tls;
 
@@ -93,13 +97,16 @@ pub(crate) fn start(
         advertised.and_then(|address| address.rsplit_once(':')).map(|(host, _)| host.to_owned());
     let guard = Guard::new(settings.http.hosts.0.iter().cloned().chain(hosts));
     let config = client_config(settings, node, record);
+    let id = NodeId(settings.node.id);
     let (shutdown, open) = listeners.add();
     endpoint.serve("http", move |listener| async move {
         let feeds = places as usize * 3 / 4;
-        let front = Front::new(Callers::new(config), guard, longest, feeds, shutdown.clone());
+        let front = Front::new(id, Callers::new(config), guard, longest, feeds, shutdown.clone());
         let router = router(Arc::new(front));
         let http_listener = HttpListener::open(listener, places, SILENCE, tls)?;
-        axum::serve(http_listener, router.clone()).with_graceful_shutdown(shutdown.begun()).await?;
+        // A plain router would be built again for each connection.
+        let service = router.clone().into_make_service();
+        axum::serve(http_listener, service).with_graceful_shutdown(shutdown.begun()).await?;
         drop(open);
         // Dropping the router would fail the attempts of the jobs that callers have taken.
         std::future::pending().await

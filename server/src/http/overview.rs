@@ -38,6 +38,8 @@ pub(super) type Newest = Mutex<Option<(Instant, Bytes)>>;
 
 #[derive(Serialize)]
 struct Overview<'a> {
+    /// The node that answers.
+    node: u32,
     /// The checks that found something, those that fail first.
     wrong: Vec<Wrong>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -130,19 +132,19 @@ fn is_zero(number: &u64) -> bool {
 ///
 /// # Errors
 /// When no node tells.
-pub(super) async fn tell(caller: &Caller) -> Result<Response, Refusal> {
+pub(super) async fn tell(caller: &Caller, own: NodeId) -> Result<Response, Refusal> {
     let mut newest = caller.overview.lock().await;
     if let Some((made, told)) = &*newest
         && made.elapsed() < FRESH
     {
         return Ok(bytes(JSON, told.clone()));
     }
-    let told = gather(caller).await?;
+    let told = gather(caller, own).await?;
     *newest = Some((Instant::now(), told.clone()));
     Ok(bytes(JSON, told))
 }
 
-async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
+async fn gather(caller: &Caller, own: NodeId) -> anyhow::Result<Bytes> {
     let client = &caller.client;
     let survey = Survey::take(client).await?;
     let inspection = client.inspect(None).await.context("could not list the cluster's nodes")?;
@@ -152,6 +154,7 @@ async fn gather(caller: &Caller) -> anyhow::Result<Bytes> {
     let health = ClusterHealth::gather(client, &survey).await?;
     let node = |node| Node::of(node, &survey, &health, &inspection);
     let overview = Overview {
+        node: own.0,
         nodes: inspection.nodes.iter().map(node).collect(),
         logs: logs.iter().map(|(id, log)| LogLine::of(*id, log)).collect(),
         partitions: partitions(&status.partitions, &logs, &health),

@@ -6,22 +6,23 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use axum::response::Response;
-use futures_util::StreamExt;
 use serde::Serialize;
 use tokio::sync::watch;
+use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
+use waltz_admin::command::output::{push_json, push_json_line};
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::{
     CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
 };
 use waltz_core::text::duration::parse_duration;
 
-use super::answer::{bytes, json};
+use super::answer::{JSON, bytes, json};
 use super::callers::Caller;
 use super::filter::Selection;
 use super::groups::{group_end, read_groups, rest_of_group};
 use super::history::{PartitionReader, read_marks};
-use super::log::stretch;
+use super::log::{RangeReader, feed_for};
 use super::query::Query;
 use super::refusal::Refusal;
 use super::transaction_json::{Form, Shown, Whole, data_of};
@@ -35,10 +36,12 @@ const ENOUGH_BYTES: usize = 4 << 20;
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 /// A search that has run for this long answers with what it has found, for the same reason.
 const LONGEST_SEARCH: Duration = Duration::from_secs(30);
+/// Other requests get their turn whenever this much JSON is written.
+const TURN_BYTES: usize = 32 << 10;
 
+/// The fields of a page that follow its `transactions`.
 #[derive(Serialize)]
-struct Page<'a> {
-    transactions: Vec<Shown<'a>>,
+struct PageEnd {
     /// The answer has all that was asked for up to here: what the next one is to follow.
     mark: String,
     /// The end of the log. It includes every append that was acknowledged before the request.
@@ -84,15 +87,35 @@ pub(super) async fn page(
         rest.retain(|member| selection.as_ref().is_none_or(|selection| selection.has(member)));
         transactions.extend(rest);
     }
-    let mut loaded = Vec::with_capacity(transactions.len());
-    for transaction in &transactions {
-        loaded.push(data_of(transaction, form).await?);
+    let end =
+        PageEnd { mark: history.write(mark), newest: history.write(newest), log: history.log() };
+    Ok(bytes(JSON, page_json(transactions, form, &end).await?.into()))
+}
+
+/// Encodes a page in turns, because a large one would hold up all other requests on this thread.
+async fn page_json(
+    transactions: Vec<Transaction>,
+    form: Form,
+    end: &PageEnd,
+) -> Result<Vec<u8>, Refusal> {
+    let mut text = Vec::from(r#"{"transactions":["#);
+    let mut turn_ends = TURN_BYTES;
+    for (index, transaction) in transactions.into_iter().enumerate() {
+        if index > 0 {
+            text.push(b',');
+        }
+        let data = data_of(&transaction, form).await?;
+        push_json(&mut text, &Shown::new(&transaction, &data, form)).expect("it has text for keys");
+        if text.len() >= turn_ends {
+            turn_ends = text.len() + TURN_BYTES;
+            yield_now().await;
+        }
     }
-    let shown =
-        transactions.iter().zip(&loaded).map(|(one, data)| Shown::new(one, data, form)).collect();
-    let mark = history.write(mark);
-    let newest = history.write(newest);
-    Ok(json(&Page { transactions: shown, mark, newest, log: history.log() }))
+    text.push(b']');
+    let opening_brace = text.len();
+    push_json_line(&mut text, end).expect("it has text for keys");
+    text[opening_brace] = b',';
+    Ok(text)
 }
 
 /// The transactions of an answer, the mark up to which they are all, and how far the log is known to go.
@@ -118,15 +141,24 @@ impl Reading<'_> {
         let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
         let mut transactions = Vec::new();
         let mut length = 0;
-        let mut found = std::pin::pin!(stretch(&caller.client, partition, after, upto));
+        // A reader that goes on will probably read the whole backlog, however short its pages are.
+        let feed = match caller.cursors.take(partition, after) {
+            Some(cursor) => {
+                cursor.feed.or_else(|| feed_for(&caller.client, partition, after..newest))
+            }
+            None => feed_for(&caller.client, partition, after..upto),
+        };
+        let mut reader = RangeReader::new(&caller.client, partition, after..upto, feed);
         while length < ENOUGH_BYTES
-            && let Some(transaction) = found.next().await
+            && let Some(transaction) = reader.next().await?
         {
-            let transaction = transaction?;
             length += data_of(&transaction, form).await?.len();
             transactions.push(transaction);
         }
         let mark = transactions.last().map_or(after, |last| last.id().mark());
+        if mark < newest {
+            caller.cursors.keep(partition, mark, reader.into_feed());
+        }
         Ok(Read { transactions, mark, newest })
     }
 

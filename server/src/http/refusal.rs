@@ -40,6 +40,17 @@ pub(super) struct Body {
     /// The last transaction that was trimmed, where that is the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) start: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) stale: Option<Stale>,
+}
+
+/// An entity whose version is not the one that the request requires.
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct Stale {
+    pub(super) kind: String,
+    pub(super) key: String,
+    /// Its current version.
+    pub(super) version: String,
 }
 
 /// What stands against a transaction.
@@ -95,7 +106,7 @@ impl Refusal {
     }
 
     /// Chooses the status by the error's kind. `attempt.rs` handles conflicts and attempts in doubt before this.
-    fn classified(error: &impl Classify) -> Self {
+    pub(super) fn classified(error: &impl Classify) -> Self {
         match error.kind() {
             ErrorKind::Invalid | ErrorKind::Malformed => Self::wrong(error),
             ErrorKind::TooLarge => Self::too_large(error),

@@ -74,7 +74,8 @@ fn unquoted(text: &str) -> &str {
     text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(text)
 }
 
-fn check_name(what: &str, name: &str, longest: usize) -> Result<(), Refusal> {
+/// Refuses a request name that is empty or too long.
+pub(super) fn check_name(what: &str, name: &str, longest: usize) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(Refusal::wrong(format_args!(
             "{what} is empty; write something unique, and use the same text for every retry"

@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use waltz_admin::status::StatusReport;
+use waltz_client::operator::NodeId;
 use waltz_client::tools::survey::Survey;
 use waltz_client::workers::Unpark;
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
@@ -33,8 +34,8 @@ use super::query::Query;
 use super::refusal::Refusal;
 use super::workers::Workers;
 use super::{
-    attempt, console, consumers, hot_locks, many, overview, reading, request_names, search,
-    timeline, trend, workers,
+    attempt, console, consumers, entities, hot_locks, many, overview, reading, request_names,
+    search, timeline, trend, workers,
 };
 use crate::endpoint::Shutdown;
 
@@ -50,6 +51,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What requests are answered with.
 pub(super) struct Front {
+    node: NodeId,
     pub(super) callers: Callers,
     pub(super) guard: Guard,
     workers: Workers,
@@ -67,6 +69,7 @@ type Shared = State<Arc<Front>>;
 
 impl Front {
     pub(super) fn new(
+        node: NodeId,
         callers: Callers,
         guard: Guard,
         longest: usize,
@@ -77,7 +80,8 @@ impl Front {
         let feeds = Semaphore::new(feeds);
         let body_permits = Arc::new(permits);
         let feeds = Arc::new(feeds);
-        Self { callers, guard, workers: Workers::start(), longest, body_permits, feeds, shutdown }
+        let workers = Workers::start();
+        Self { node, callers, guard, workers, longest, body_permits, feeds, shutdown }
     }
 
     /// The client of who asks about a log.
@@ -141,6 +145,12 @@ fn routes() -> Vec<(String, MethodRouter<Arc<Front>>)> {
             ("/partitions/{partition}/transactions/{id}", get(read_one)),
             ("/partitions/{partition}/transactions/{id}/data", get(read_data)),
             ("/partitions/{partition}/consumers/{name}", put(advance).delete(remove)),
+            ("/entities", get(list_kinds)),
+            ("/entities/keys", get(list_keys)),
+            ("/entities/changes", get(read_changes).post(append_changes)),
+            ("/entities/jobs", get(list_entity_jobs)),
+            ("/entities/decisions", post(append_decision)),
+            ("/entities/repairs", post(append_repair)),
             ("/workers", get(list_workers)),
             ("/workers/{name}/jobs", get(list_jobs)),
             ("/workers/{name}/take", post(take_jobs)),
@@ -184,8 +194,9 @@ pub(super) fn router(front: Arc<Front>) -> Router {
             let error = "method not allowed; the Allow header lists the methods of this path";
             Refusal::new(StatusCode::METHOD_NOT_ALLOWED, error)
         })
-        .layer(middleware::from_fn_with_state(front.clone(), pass))
-        .layer(middleware::map_response(with_care))
+        .layer(middleware::from_fn_with_state(front.clone(), async |front, request, next| {
+            with_care(pass(front, request, next).await.into_response())
+        }))
         .with_state(front)
 }
 
@@ -232,7 +243,7 @@ async fn tell_history(State(front): Shared, place: Place, request: Parts) -> Ans
 async fn tell_cluster(State(front): Shared, request: Request) -> Answer {
     let (request, _) = request.into_parts();
     Query::of(&request.uri).end()?;
-    overview::tell(&*front.caller(&request, ALL_LOGS).await?).await
+    overview::tell(&*front.caller(&request, ALL_LOGS).await?, front.node).await
 }
 
 async fn tell_hot_locks(State(front): Shared, request: Request) -> Answer {
@@ -323,6 +334,44 @@ async fn remove(State(front): Shared, place: Place, request: Request) -> Answer 
     let (request, _) = request.into_parts();
     let caller = front.caller(&request, place.log()?).await?;
     consumers::remove(&caller, place.partition()?, place.name, &request).await
+}
+
+async fn list_kinds(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.shutdown.cut_wait(entities::reading::kinds(&caller, &request)).await
+}
+
+async fn list_keys(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.shutdown.cut_wait(entities::reading::keys(&caller, &request)).await
+}
+
+async fn read_changes(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.shutdown.cut_wait(entities::reading::changes(&caller, &request)).await
+}
+
+async fn list_entity_jobs(State(front): Shared, place: Place, request: Parts) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    front.shutdown.cut_wait(entities::reading::jobs(&caller, &request)).await
+}
+
+async fn append_changes(State(front): Shared, place: Place, request: Parts, body: Body) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body, front.longest).await?;
+    entities::writing::change(&caller, &request, &body).await
+}
+
+async fn append_decision(State(front): Shared, place: Place, request: Parts, body: Body) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body, front.longest).await?;
+    entities::writing::decide(&caller, &request, &body).await
+}
+
+async fn append_repair(State(front): Shared, place: Place, request: Parts, body: Body) -> Answer {
+    let caller = front.caller(&request, place.log()?).await?;
+    let body = front.body(&request, body, front.longest).await?;
+    entities::writing::repair(&caller, &request, &body).await
 }
 
 async fn list_workers(State(front): Shared, place: Place, request: Parts) -> Answer {

@@ -22,6 +22,7 @@ use super::history::{PartitionReader, read_marks};
 use super::log::AT_ONCE;
 use super::query::Query;
 use super::refusal::Refusal;
+use super::text_filter::{Match, TextFilter};
 use super::transaction_json::{Form, Whole, data_of};
 
 /// Transactions of one answer, unless fewer are wanted.
@@ -70,6 +71,8 @@ pub(super) async fn backwards(
     let wanted = Filter::read(&mut query)?;
     let text =
         query.text("text", ADDRESS_BYTES, str::parse::<String>)?.filter(|text| !text.is_empty());
+    let matching = query.one("match", Match::read)?.unwrap_or_default();
+    let text = text.map(|text| TextFilter::new(text, matching));
     let limit = query.one("limit", read_limit)?.unwrap_or(USUAL);
     let form = query.one("data", Form::read)?.unwrap_or_default();
     let is_named = query.one("marks", read_marks)?.unwrap_or_default();
@@ -123,17 +126,16 @@ fn search(
     partition: PartitionId,
     (upto, limit): (Mark, usize),
     filter: Filter,
-    text: Option<String>,
+    text: Option<TextFilter>,
     hides_bookkeeping: bool,
 ) -> BackwardSearch<'_> {
     let query = filter.index_query();
     let with_readers = filter.with_readers();
     let needs_data = text.is_some();
     let passes = move |one: &Transaction| {
-        let contains = |text| String::from_utf8_lossy(one.view().data()).contains(text);
         !(hides_bookkeeping && one.is_bookkeeping())
             && filter.has(one)
-            && text.as_deref().is_none_or(contains)
+            && text.as_ref().is_none_or(|text| text.is_in(one.view().data()))
     };
     let mut search = BackwardSearch::new(client, partition, upto, limit, passes);
     if let Some(query) = query {

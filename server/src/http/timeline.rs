@@ -25,9 +25,11 @@ pub(super) async fn tell(caller: &Caller, request: &Parts) -> Result<Response, R
     let mut query = Query::of(&request.uri);
     let subject = query.text("subject", ADDRESS_BYTES, str::parse::<Subject>)?;
     let partition = query.one("partition", str::parse)?.map(PartitionId);
+    let before = query.one("before", str::parse)?;
     query.end()?;
     let subject = subject.ok_or_else(|| Refusal::wrong("the parameter `subject` is missing"))?;
-    let limits = Limits { partition, scan: DEFAULT_SCAN, transactions: DEFAULT_TRANSACTIONS };
+    let limits =
+        Limits { partition, scan: DEFAULT_SCAN, transactions: DEFAULT_TRANSACTIONS, before };
     let search = async {
         let _turn = caller.timeline_turn.lock().await;
         timeline(&caller.client, &subject, limits).await

@@ -1,15 +1,13 @@
 //! Transactions as JSON. Data that is text stays text; other bytes are in base64, and a batch is shown as
-//! its records.
+//! its records, each with its entity.
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use humantime::format_rfc3339_micros;
 use serde::Serialize;
+use waltz_admin::contents::{Data, ShownContents};
 use waltz_admin::timeline::describe_bookkeeping;
 use waltz_client::errors::FetchError;
-use waltz_client::legacy::Batch;
 use waltz_client::{LockId, LockKind, PartitionLocalLock, Transaction};
 
 /// How data is shown.
@@ -47,42 +45,28 @@ pub(super) struct Shown<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<String>,
+    event: Option<&'a str>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    labels: BTreeMap<String, String>,
+    labels: BTreeMap<&'a str, &'a str>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    tags: Vec<String>,
+    tags: Vec<&'a str>,
     /// The first and last id of its atomic group.
     #[serde(skip_serializing_if = "Option::is_none")]
     group: Option<[u64; 2]>,
     #[serde(flatten)]
-    content: Option<Content<'a>>,
-}
-
-/// One of the ways to show data.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Content<'a> {
-    Data(&'a str),
-    DataBase64(String),
-    Records(Vec<ShownRecord>),
-}
-
-#[derive(Debug, Serialize)]
-struct ShownRecord {
-    header: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    data_base64: Option<String>,
+    content: Option<Data<'a>>,
+    #[serde(flatten)]
+    contents: ShownContents,
 }
 
 impl<'a> Shown<'a> {
     /// A transaction with these bytes of data.
-    pub(super) fn new(transaction: &Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
+    pub(super) fn new(transaction: &'a Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
+        let mut contents = ShownContents::of(transaction, data, None);
+        contents.records.take_if(|_| form != Form::Readable);
         let content = match form {
-            Form::Readable => Some(readable(data)),
-            Form::Base64 => Some(Content::DataBase64(BASE64_STANDARD.encode(data))),
+            Form::Readable => contents.records.is_none().then(|| Data::of(data)),
+            Form::Base64 => Some(Data::base64(data)),
             Form::Absent => None,
         };
         Self {
@@ -91,33 +75,13 @@ impl<'a> Shown<'a> {
             id: transaction.id().0,
             header: transaction.header(),
             time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
-            event: transaction.event().map(str::to_owned),
-            labels: transaction.labels().map(|(name, text)| (name.into(), text.into())).collect(),
-            tags: transaction.tags().map(str::to_owned).collect(),
+            event: transaction.event(),
+            labels: transaction.labels().collect(),
+            tags: transaction.tags().collect(),
             group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
             content,
+            contents,
         }
-    }
-}
-
-fn readable(data: &bytes::Bytes) -> Content<'_> {
-    if let Ok(records) = Batch::read(data) {
-        let record = |record: waltz_client::legacy::BatchRecord| {
-            let text = std::str::from_utf8(&record.data);
-            let header = record.header;
-            match text {
-                Ok(text) => ShownRecord { header, data: Some(text.to_owned()), data_base64: None },
-                Err(_) => {
-                    let data_base64 = Some(BASE64_STANDARD.encode(&record.data));
-                    ShownRecord { header, data: None, data_base64 }
-                }
-            }
-        };
-        return Content::Records(records.into_iter().map(record).collect());
-    }
-    match std::str::from_utf8(data) {
-        Ok(text) => Content::Data(text),
-        Err(_) => Content::DataBase64(BASE64_STANDARD.encode(data)),
     }
 }
 
@@ -145,7 +109,7 @@ struct ShownLock {
 }
 
 impl<'a> Whole<'a> {
-    pub(super) fn new(transaction: &Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
+    pub(super) fn new(transaction: &'a Transaction, data: &'a bytes::Bytes, form: Form) -> Self {
         // Different keys can have the same id.
         let mut tags = BTreeMap::<LockId, Vec<_>>::new();
         for tag in transaction.tags() {

@@ -19,6 +19,11 @@ pub(super) struct WriterCheck {
 }
 
 impl WriterCheck {
+    /// Whether the last check has succeeded.
+    pub(super) fn has_passed(&self) -> bool {
+        self.has_passed.load(Ordering::Relaxed)
+    }
+
     /// # Errors
     /// When the client lacks the role in its log right now, or no node answers.
     pub(super) async fn run(&self, client: &Client) -> Result<(), Refusal> {
@@ -33,7 +38,7 @@ impl WriterCheck {
         let result = tokio::select! {
             biased;
             result = removal => result,
-            Ok(_) = later_request, if self.has_passed.load(Ordering::Relaxed) => Ok(()),
+            Ok(_) = later_request, if self.has_passed() => Ok(()),
         };
         let has_passed = matches!(result, Ok(()) | Err(OperateError::Refused(_)));
         self.has_passed.store(has_passed, Ordering::Relaxed);

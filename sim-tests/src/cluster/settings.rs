@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use waltz_core::cluster::ControllerConfig;
 use waltz_core::id::{NodeId, SHARD_NUMBERS};
+use waltz_core::limits::Limits;
 use waltz_core::node::{CoordinatorAt, NodeConfig, Roles};
 use waltz_core::storage::{CheckpointConfig, ScrubConfig, SpaceConfig, StorageConfig};
 use waltz_core::wire::Version;
@@ -64,7 +65,7 @@ impl Cluster {
         let node = NodeId(index + 1);
         let index = index % SHARD_NUMBERS;
         let mut config = NodeConfig::new(node, CLUSTER, host_of(node), coordinator)
-            .with_limits(LIMITS)
+            .with_limits(Limits { record: self.plan.record_bytes, ..LIMITS })
             .with_planted(self.plan.planted);
         config.roles =
             Roles { storage: index < shape.storages, server: index >= shape.nodes - shape.servers };

@@ -3,25 +3,34 @@
 //! Instances are killed, and the database loses connections and fails over. Other programs append mistakes, which block
 //! their entities until an instance repairs them. The read model refuses a change that is not JSON or does not name its
 //! key, and so waits for the repair. In half of the runs it also meets negative numbers, which it applies unless it
-//! already knows the repair.
+//! already knows the repair. Other programs also append erasures. The entity and the read model have to agree on whether a
+//! tagged event is a change.
+//!
+//! In the other runs, a few decisions make a change that the entity accepts and that overflows the read model's column. An
+//! operator repairs or skips the change that the stall names. Some instances of those runs have an old release, which has
+//! to leave some changes to the others.
 //!
 //! The run checks that:
 //!
 //! - a decision for which a caller has waited is in the read model;
-//! - at the end, each partition of the read model equals its entities, or has applied a mistake and stopped at the repair;
+//! - at the end, each partition of the read model equals its entities but for the skipped changes, or has applied a mistake
+//!   and stopped at the repair;
+//! - it has each erasure once, in its place among the changes;
 //! - a read model that is rebuilt from empty tables equals the entities in every partition.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use madsim::time::{sleep, timeout};
 use waltz_client::errors::EntityError;
-use waltz_client::untyped_entities::changes_of_resolved;
+use waltz_client::untyped_entities::{ReadModelStep, keyed_changes, steps_of_resolved};
 use waltz_client::{
-    AppendRequest, Client, DecideError, Entities, Entity, FeedMode, Mark, PartitionId,
-    PartitionLocalLock, Transaction, TransactionId, partition_of,
+    AppendRequest, Client, DecideError, Entities, Entity, FeedMode, HistoryOptions, LockKind, Mark,
+    PartitionId, PartitionLocalLock, Query, SkippedChange, Transaction, TransactionId,
+    partition_of,
 };
 use waltz_core::time::Random;
 use waltz_marks::{Failure, FailureKind, Options};
@@ -29,12 +38,43 @@ use waltz_runtime_sim::SimHost;
 
 use super::database::Connection;
 use super::service::Application;
+use super::trials::UNKNOWN_EVENT;
 use super::{Database, PARTITIONS, PAUSE, Service};
 use crate::workloads::{Stage, TIMEOUT, service_host};
 
 /// The keys of each pair have the same home.
 const KEYS: [[&str; 2]; 4] = [["a1", "a2"], ["b1", "b2"], ["c1", "c2"], ["d1", "d2"]];
 const CALLERS: usize = 2;
+const ERASURE: &str = "waltz-erased";
+const PERSON: &str = "person";
+
+/// An old release can't decode the numbers from here on.
+const NEWER: u32 = 1 << 30;
+/// The read model's column can't hold the numbers from here on. The operator repairs odd ones, and skips even ones.
+const TOO_LARGE: u32 = 1 << 31;
+const OVERFLOW: &str = "overflows with ";
+/// The most such numbers in one run. Each can cost a restart.
+const OVERFLOWS: u32 = 6;
+const MOST_RESTARTS: u32 = 30;
+
+fn ordinary_number(random: &mut Random) -> u32 {
+    random.bits() as u32 % NEWER
+}
+
+/// What the instances of one run share besides their database.
+#[derive(Default)]
+struct Deployment {
+    has_negatives: bool,
+    overflows: u32,
+    /// The operator's setting, which an instance reads when it starts.
+    skips: Vec<String>,
+}
+
+type Shared = Arc<Mutex<Deployment>>;
+
+fn locked(deployment: &Shared) -> std::sync::MutexGuard<'_, Deployment> {
+    deployment.lock().expect("no holder panics")
+}
 
 /// An entity that keeps its changes, which are distinct positive numbers.
 #[derive(Clone, Default)]
@@ -53,7 +93,7 @@ impl Entity for Numbers {
     }
 }
 
-/// A row of the read model. Unlike the entity, it can hold a negative number.
+/// A row of the read model. Unlike the entity, it can hold a negative number. An erasure adds a row with its person as the key.
 #[derive(Debug, Clone)]
 pub(super) struct Row {
     id: TransactionId,
@@ -65,16 +105,32 @@ pub(super) struct Row {
 pub(super) async fn apply(
     transaction: &Transaction,
     connection: &Connection,
+    is_old: bool,
 ) -> Result<(), Failure> {
     let failure = |reason: String| Failure::new(FailureKind::Application, reason);
     let partition = transaction.partition();
     let data = transaction.bytes().await.map_err(|error| failure(error.to_string()))?;
     let mut rows = Vec::new();
-    for run in changes_of_resolved([(partition, transaction.event(), data)]).map_err(failure)? {
-        for (key, change) in run.changes {
-            let number = String::from_utf8_lossy(&change).parse();
+    let id = transaction.id();
+    for step in steps_of_resolved([(partition, transaction.event(), data)]).map_err(failure)? {
+        let run = match step {
+            ReadModelStep::Changes(run) => run,
+            ReadModelStep::Erasure(key) => {
+                rows.push(Row { id, key, number: 0 });
+                continue;
+            }
+        };
+        for change in run.changes {
+            let number = String::from_utf8_lossy(&change.json).parse::<i64>();
             let number = number.map_err(|_| failure(format!("{change:?} is not a number")))?;
-            rows.push(Row { id: transaction.id(), key, number });
+            if number >= i64::from(TOO_LARGE) {
+                let name = run.suspect.unwrap_or_default();
+                return Err(failure(format!("{name}: {OVERFLOW}{number} ")));
+            }
+            if is_old && number >= i64::from(NEWER) {
+                return Err(failure(UNKNOWN_EVENT.to_owned()));
+            }
+            rows.push(Row { id, key: change.key, number });
         }
     }
     connection.insert_changes(partition, rows).await
@@ -88,9 +144,10 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         serving.behave_like_postgres();
     }
     let has_negatives = random.bits().is_multiple_of(2);
-    let serve = move |instance: Instance, random| instance.serve(has_negatives, random);
+    let deployment = &Arc::new(Mutex::new(Deployment { has_negatives, ..Deployment::default() }));
+    let serve = Instance::serve;
     for number in 0..stage.plan.services {
-        drop(start(stage, &serving, number, serve));
+        drop(start(stage, &serving, deployment, number, serve));
     }
     let end = stage.world.now() + stage.plan.storm;
     while stage.world.now() < end {
@@ -101,18 +158,27 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
             _ => drop(start(
                 stage,
                 &serving,
+                deployment,
                 (random.bits() % u64::from(stage.plan.services)) as u32,
                 serve,
             )),
         }
     }
     for number in 1..stage.plan.services {
-        drop(start(stage, &serving, number, |_instance, _| async {}));
+        drop(start(stage, &serving, deployment, number, |_instance, _| async {}));
     }
     for (database, may_stop) in [(&serving, true), (&rebuilt, false)] {
         database.calm();
-        let judging = start(stage, database, 0, move |instance, _| instance.judge(may_stop));
-        if !timeout(2 * TIMEOUT, judging).await.is_ok_and(|ended| ended.is_ok()) {
+        let judging = async {
+            for _ in 0..MOST_RESTARTS {
+                let judge = move |instance: Instance, _| instance.judge(may_stop);
+                if start(stage, database, deployment, 0, judge).await.is_ok_and(|is_done| is_done) {
+                    return true;
+                }
+            }
+            false
+        };
+        if !timeout(2 * TIMEOUT, judging).await.is_ok_and(|is_done| is_done) {
             database
                 .report("a read model stays stalled although its entities are repaired".to_owned());
         }
@@ -121,15 +187,17 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
 }
 
 /// Starts an instance, and kills the one that ran on its host.
-fn start<F: Future<Output = ()> + Send + 'static>(
+fn start<F: Future<Output: Send> + Send + 'static>(
     stage: &Stage,
     database: &Database,
+    deployment: &Shared,
     number: u32,
     job: impl FnOnce(Instance, Random) -> F + Send + 'static,
-) -> madsim::task::JoinHandle<()> {
+) -> madsim::task::JoinHandle<F::Output> {
     let config = stage.client_config();
     let planted = config.planted;
     let database = database.clone();
+    let deployment = deployment.clone();
     database.disconnect(number);
     stage.world.start(&service_host(number), move |host: SimHost| async move {
         let mut random = host.random();
@@ -141,11 +209,14 @@ fn start<F: Future<Output = ()> + Send + 'static>(
         };
         let config =
             if random.bits().is_multiple_of(4) { config.feed(FeedMode::Headers) } else { config };
-        let service = Service::running(Application::ReadModel, database.clone(), number, options);
+        let skips = locked(&deployment).skips.join(",").parse().expect("the values are valid");
+        let application = Application::ReadModel { is_old: number % 2 == 1 };
+        let service = Service::running(application, database.clone(), number, options)
+            .skipping_transactions(skips);
         let client =
             Client::connect_on(host.runtime(), config, service).await.expect("nobody gives up");
         let entities = client.entities(PARTITIONS).planted(planted).with_timeout(5 * PAUSE);
-        job(Instance { client, entities, database }, random).await;
+        job(Instance { client, entities, database, deployment }, random).await
     })
 }
 
@@ -153,6 +224,7 @@ struct Instance {
     client: Client,
     entities: Entities<Numbers>,
     database: Database,
+    deployment: Shared,
 }
 
 /// The state of each entity, and the end of each partition when the entities had those states.
@@ -162,17 +234,64 @@ struct Truth {
 }
 
 impl Instance {
-    async fn serve(self, has_negatives: bool, mut random: Random) {
+    async fn serve(self, mut random: Random) {
         let callers =
             join_all((0..CALLERS).map(|_| self.keep_deciding(Random::new(random.bits()))));
-        join(callers, self.keep_making_mistakes(has_negatives, random)).await;
+        let operator = async {
+            loop {
+                sleep(PAUSE).await;
+                for partition in (0..PARTITIONS).map(PartitionId) {
+                    self.remedy_overflow(partition).await;
+                }
+            }
+        };
+        join(join(callers, operator), self.keep_making_mistakes(random)).await;
+    }
+
+    /// Now and then, this is a number that an old release or the read model's column refuses.
+    fn any_number(&self, random: &mut Random) -> u32 {
+        let number = ordinary_number(random);
+        let mut deployment = locked(&self.deployment);
+        match random.bits() % 16 {
+            _ if deployment.has_negatives => number,
+            0 => NEWER + number,
+            1 if deployment.overflows < OVERFLOWS => {
+                deployment.overflows += 1;
+                TOO_LARGE + number
+            }
+            _ => number,
+        }
+    }
+
+    /// Repairs or skips the change that a stall names. Returns `None` if the partition has no such stall.
+    async fn remedy_overflow(&self, partition: PartitionId) -> Option<()> {
+        let why = self.client.standstills().remove(&partition)?;
+        let word_after = |text: &str| why.rsplit_once(text)?.1.split([' ', '"']).next();
+        let number: u32 = word_after(OVERFLOW)?.parse().ok()?;
+        let id = TransactionId(word_after(" of transaction ")?.parse().ok()?);
+        let only = HistoryOptions::new().after(Mark::before(id)).upto(id.mark());
+        let found = self.client.history_with(partition, &Query::new(), only).await.ok()?;
+        if number.is_multiple_of(2) {
+            let index = word_after("change ")?.parse().ok()?;
+            let value = SkippedChange { partition, id, index, log: found.log };
+            locked(&self.deployment).skips.push(value.to_string());
+        } else {
+            let key = word_after("entity \"")?;
+            let changes = keyed_changes(Numbers::KIND, found.transactions.first()?).await.ok()?;
+            let own = changes.iter().filter(|(its, _)| its == key);
+            let numbers = own.filter_map(|(_, json)| str::from_utf8(json).ok()?.parse().ok());
+            let kept = numbers.filter(|number| *number < TOO_LARGE).collect();
+            // Another instance may have been first.
+            let _ = self.entities.repair(key, id, kept, "an overflow").await;
+        }
+        Some(())
     }
 
     async fn keep_deciding(&self, mut random: Random) {
         loop {
             sleep(random.between(Duration::ZERO, PAUSE)).await;
             let pair = KEYS[random.bits() as usize % KEYS.len()];
-            let numbers = [random.bits() as u32, random.bits() as u32];
+            let numbers = [self.any_number(&mut random), ordinary_number(&mut random)];
             let decide =
                 move |_: [&Numbers; 2]| Ok::<_, Infallible>((numbers.map(|it| vec![it]), ()));
             let failovers = self.database.failovers();
@@ -199,30 +318,39 @@ impl Instance {
     /// Beside a decision on both keys of the pair, this one makes an atomic group.
     async fn sometimes_decide_on(&self, key: &str, random: &mut Random) {
         if random.bits().is_multiple_of(3) {
-            let number = random.bits() as u32;
+            let number = ordinary_number(random);
             // The decision on the pair repairs what blocks this one.
             let _ =
                 self.entities.decide(key, move |_| Ok::<_, Infallible>((vec![number], ()))).await;
         }
     }
 
-    async fn keep_making_mistakes(&self, has_negatives: bool, mut random: Random) {
+    async fn keep_making_mistakes(&self, mut random: Random) {
+        let has_negatives = locked(&self.deployment).has_negatives;
         loop {
             sleep(random.between(Duration::ZERO, 8 * PAUSE)).await;
             let key = KEYS.as_flattened()[random.bits() as usize % (2 * KEYS.len())];
             let partition = self.entities.partition(key);
+            if random.bits().is_multiple_of(2) {
+                let erasure = AppendRequest::new(PERSON).event(ERASURE);
+                self.client.append(partition, erasure.timeout(PAUSE)).detach();
+            }
             // Only a decision or a repair can tell the read model whose lock a change without a key has.
             let is_known = self
                 .database
                 .changes(partition)
                 .iter()
                 .any(|row| row.key == key && row.number >= 0);
-            let mistake = match random.bits() % 3 {
-                0 if has_negatives => AppendRequest::new("-1").label("key.0", key),
-                1 if is_known => AppendRequest::new("20"),
-                _ => AppendRequest::new("{cents: 20}").label("key.0", key),
+            let lock = PartitionLocalLock::keyed(Numbers::KIND, key);
+            let tag = format!("{}={key}", Numbers::KIND).parse().expect("it names a lock");
+            let mistake = match random.bits() % 4 {
+                0 if has_negatives => {
+                    AppendRequest::new("-1").label("key.0", key).append_lock(lock)
+                }
+                1 if is_known => AppendRequest::new("20").append_lock(lock),
+                2 => AppendRequest::new("30").tag(LockKind::Append, &tag),
+                _ => AppendRequest::new("{cents: 20}").label("key.0", key).append_lock(lock),
             };
-            let mistake = mistake.append_lock(PartitionLocalLock::keyed(Numbers::KIND, key));
             self.client.append(partition, mistake.timeout(PAUSE)).detach();
         }
     }
@@ -232,13 +360,13 @@ impl Instance {
         let &EntityError::Unreadable { id, .. } = error else { return };
         // The second attempt is that of an instance which has lost the race for the repair. It has to be refused.
         for key in keys.iter().flat_map(|key| [key; 2]) {
-            let changes = (0..random.bits() % 3).map(|_| random.bits() as u32).collect();
+            let changes = (0..random.bits() % 3).map(|_| ordinary_number(random)).collect();
             let _ = self.entities.repair(key, id, changes, "a mistake").await;
         }
     }
 
-    /// Repairs all entities, and compares the read model with them.
-    async fn judge(self, may_stop: bool) {
+    /// Repairs all entities, and compares the read model with them. Returns `false` if the operator had to step in first.
+    async fn judge(self, may_stop: bool) -> bool {
         let Truth { states, ends } = loop {
             match self.read_entities().await {
                 Some(truth) => break truth,
@@ -246,7 +374,9 @@ impl Instance {
             }
         };
         for (partition, end) in (0..).map(PartitionId).zip(ends) {
-            let has_stopped = self.await_end_or_stop(partition, end).await;
+            let Some(has_stopped) = self.await_end_or_stop(partition, end).await else {
+                return false;
+            };
             let mut rows = self.database.changes(partition);
             rows.retain(|row| end.includes(row.id));
             if has_stopped {
@@ -259,12 +389,27 @@ impl Instance {
             for (key, state) in &states {
                 let applied = rows.iter().filter(|row| row.key == *key).map(|row| row.number);
                 let is_here = partition_of(Numbers::home(key), PARTITIONS) == partition;
-                if is_here && !applied.eq(state.iter().map(|number| i64::from(*number))) {
+                let is_skipped = |number: u32| number >= TOO_LARGE && number.is_multiple_of(2);
+                let expected = state.iter().filter(|number| !is_skipped(**number));
+                if is_here && !applied.eq(expected.map(|number| i64::from(*number))) {
                     self.database
                         .report(format!("the read model of {key} differs from the entity"));
                 }
             }
+            let erasures = Query::new().event(ERASURE);
+            let Ok(erasures) = self.client.history(partition, &erasures).await else {
+                return false;
+            };
+            let erasures = erasures.transactions.iter().map(Transaction::id);
+            let applied = rows.iter().filter(|row| row.key == PERSON).map(|row| row.id);
+            if !applied.eq(erasures.filter(|id| end.includes(*id)))
+                || !rows.is_sorted_by_key(|row| row.id)
+            {
+                self.database
+                    .report(format!("the read model of {partition} lacks an erasure in its place"));
+            }
         }
+        true
     }
 
     /// Returns `None` if an entity needed a repair, a call has failed, or the log has grown meanwhile.
@@ -286,8 +431,8 @@ impl Instance {
         join_all(ends).await.into_iter().map(Result::ok).collect()
     }
 
-    /// Returns whether the partition has stopped at a late repair before its end.
-    async fn await_end_or_stop(&self, partition: PartitionId, end: Mark) -> bool {
+    /// Returns whether the partition has stopped at a late repair before its end, or `None` after an operator's remedy.
+    async fn await_end_or_stop(&self, partition: PartitionId, end: Mark) -> Option<bool> {
         while end.id().is_some_and(|id| !self.database.has_applied(partition, id)) {
             if self
                 .client
@@ -295,10 +440,13 @@ impl Instance {
                 .get(&partition)
                 .is_some_and(|why| why.contains("Rebuild the read model"))
             {
-                return true;
+                return Some(true);
+            }
+            if self.remedy_overflow(partition).await.is_some() {
+                return None;
             }
             sleep(PAUSE).await;
         }
-        false
+        Some(false)
     }
 }

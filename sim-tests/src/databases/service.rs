@@ -13,8 +13,8 @@ use waltz_client::trial::{Trial, TrialRequest, TrialSettings};
 use waltz_client::untyped_entities::repairs_of_resolved;
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, Entity, EventKind, Events, FeedStart, Fingerprint,
-    ImportStep, LockKind, LogFork, Mark, PartitionId, Planted, Transaction, TransactionBuilder,
-    TransactionContext, TransactionId,
+    ImportStep, LockKind, LogFork, Mark, PartitionId, Planted, SkippedChange, Transaction,
+    TransactionBuilder, TransactionContext, TransactionId,
 };
 use waltz_core::time::Time;
 use waltz_marks::rows::{Comparison, ReadStep, Scope};
@@ -36,8 +36,8 @@ pub(super) enum Application {
     Rows,
     /// Applies [postings](Posting) to accounts.
     Accounts(Trials),
-    /// Like `Rows`, and also keeps the changes of [entities](Numbers).
-    ReadModel,
+    /// Like `Rows`, and also keeps the changes of [entities](Numbers), and erasures. An old release can't decode all changes.
+    ReadModel { is_old: bool },
     /// Applies the events that a release of a shop declares.
     Shop(Release, Trials),
 }
@@ -47,7 +47,7 @@ impl Application {
         match self {
             Self::Rows => Events::all(),
             Self::Accounts(_) => Events::new([Events::NONE, ORDER]),
-            Self::ReadModel => Events::of_read_model(),
+            Self::ReadModel { .. } => Events::of_read_model(true),
             Self::Shop(release, _) => release.events(),
         }
     }
@@ -55,14 +55,14 @@ impl Application {
     fn trials(self) -> Trials {
         match self {
             Self::Accounts(trials) | Self::Shop(_, trials) => trials,
-            Self::Rows | Self::ReadModel => Trials::Off,
+            Self::Rows | Self::ReadModel { .. } => Trials::Off,
         }
     }
 
     /// A table that lists every transaction before the mark also needs rows for Waltz's own records. So these are
     /// presented as transactions without an event.
     fn content(self, transaction: &Transaction) -> Content<'_> {
-        let lists_all = matches!(self, Self::Rows | Self::ReadModel);
+        let lists_all = matches!(self, Self::Rows | Self::ReadModel { .. });
         let is_own = transaction.event_kind() != EventKind::Application;
         Content {
             event: transaction.event().filter(|_| !(lists_all && is_own)),
@@ -206,10 +206,12 @@ impl Service {
                 let transaction = record(index);
                 let applied = match self.application {
                     Application::Rows => self.apply(open, guard, backend, &transaction).await,
-                    Application::ReadModel => match read_models::apply(&transaction, open).await {
-                        Ok(()) => self.apply(open, guard, backend, &transaction).await,
-                        failed => failed,
-                    },
+                    Application::ReadModel { is_old } => {
+                        match read_models::apply(&transaction, open, is_old).await {
+                            Ok(()) => self.apply(open, guard, backend, &transaction).await,
+                            failed => failed,
+                        }
+                    }
                     Application::Shop(..) => deployments::apply(&transaction, open, guard).await,
                     Application::Accounts(_) => {
                         let applying = Posting::apply(&transaction, open, guard);
@@ -467,8 +469,13 @@ impl ClientCallbacks for Service {
 
     fn read_model_kinds(&self) -> Vec<String> {
         Vec::from_iter(
-            (self.application == Application::ReadModel).then(|| Numbers::KIND.to_owned()),
+            matches!(self.application, Application::ReadModel { .. })
+                .then(|| Numbers::KIND.to_owned()),
         )
+    }
+
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
+        self.marks.changes_to_skip()
     }
 
     fn rejection(

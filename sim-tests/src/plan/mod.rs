@@ -19,6 +19,7 @@ use waltz_core::planted::Planted;
 use waltz_core::time::Random;
 
 use crate::calm::{self, Calm};
+use crate::cluster::LIMITS;
 use crate::disasters::{Disaster, Pace, Past};
 use crate::workloads::WorkloadKind;
 
@@ -122,6 +123,8 @@ pub struct Plan {
     pub skipped: BTreeSet<(FaultKind, u32)>,
     /// Bytes of a journal's segment: small ones rotate.
     pub segment_bytes: u32,
+    /// The nodes' limit for a record, in bytes.
+    pub record_bytes: u32,
     /// How long a server lives without a word to the coordinator.
     pub lease: Duration,
     /// What lock tables know.
@@ -218,6 +221,7 @@ impl Plan {
             faults,
             skipped: BTreeSet::new(),
             segment_bytes: if below(random, 100) < 50 { 256 << 10 } else { 1 << 20 },
+            record_bytes: LIMITS.record,
             lease: Duration::from_millis(between(random, 600, 3_000).into()),
             locks: if below(random, 100) < 30 { small_window } else { LockWindow::default() },
             story: false,

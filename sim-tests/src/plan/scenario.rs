@@ -94,14 +94,15 @@ scenarios! {
     TrialRules "trial-rules" databases;
     /// A second database is rebuilt from the log, and compared with the serving database.
     Rebuilds "rebuilds" databases;
-    /// Instances decide on entities and share a SQL read model of them, through faulty changes, repairs and kills.
+    /// Instances decide on entities and share a SQL read model of them, through faulty changes, repairs, skips,
+    /// erasures, mixed releases and kills.
     ReadModels "read-models" databases;
     /// An operator has bad transactions skipped, beside instances that lack the setting. Then a rebuild skips them too.
     Skips "skips" databases;
     /// Releases with different events are rolled out and back on a database that fails over and is restored. Every
     /// third seed pauses and clones the service while retention trims. The cluster has one node.
     Deployments "deployments" databases;
-    /// Instances decide on entities, with rival layouts, colliding keys, repairs and retention.
+    /// Instances and jobs decide on entities, with refusals, request names, snapshots, repairs and a fast rival.
     Entities "entities" entities;
     /// Processes that are killed and paused share jobs, timers and messages. Also combines with `restores`.
     Jobs "jobs" jobs;

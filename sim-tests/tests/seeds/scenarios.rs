@@ -6,7 +6,8 @@ use std::ops::Range;
 use clap::ValueEnum;
 use waltz_core::partition::retention::RetentionConfig;
 use waltz_sim_tests::{
-    ArchiveUse, Case, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold, run, run_cached,
+    ArchiveUse, Case, EntityCoverage, FaultKind, Outcome, Request, WorkloadKind, assert_all_hold,
+    run, run_cached,
 };
 
 use crate::with;
@@ -164,8 +165,13 @@ fn trials_keep_a_serial_order_see_through_migrations_and_do_not_affect_each_othe
 }
 
 #[test]
-fn entities_are_linearizable_and_stay_readable() {
-    let runs = assert_passes("entities", 1, 0..25);
+fn every_call_on_entities_gets_an_answer_that_it_could_have_got_alone() {
+    let runs = assert_passes("entities", 3, 0..25);
+    let mut coverage = EntityCoverage::default();
+    for outcome in runs.outcomes.values() {
+        coverage += outcome.summary.entities.expect("the run is on entities");
+    }
+    assert_eq!(coverage.check(), Ok(()));
     runs.assert_commit_more_than(2_000);
     runs.assert_first_is_repeatable();
 }

@@ -348,14 +348,13 @@ impl Target for Connection {
             "submit" => self.submit(client, arguments)?,
             "entities" => {
                 let timeout = self.config.request_timeout;
-                Entities::open(
+                Entities::start(
                     client,
                     &self.engine,
                     self.closing.listener(),
                     self.jobs.clone(),
                     timeout,
-                    arguments,
-                )?
+                )
             }
             "vault" => crate::vault::begin(client, arguments),
             "catch_up" => {

@@ -1,38 +1,43 @@
-//! The entities of one type, for Python and Java. The Rust client's engine makes all decisions about the log.
+//! The entities of a client, for Python and Java. The Rust client's engine makes all decisions about the log.
 //!
-//! The binding keeps states and decisions in tables, by number. One of its threads fetches the tasks of `remote.rs`
+//! The binding keeps types, states and decisions in tables, by number. One of its threads fetches the tasks of `remote.rs`
 //! with `next`, and replies to each with `answer` or `fail`. A reply returns the next task if one is ready, and only
 //! otherwise does the thread call `next` again.
 
+pub(crate) mod decoding;
 mod remote;
 mod rounds;
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use remote::{Attached, Remote, Reply, Task};
+use remote::{Attached, Failure, Remote, RemoteDecision, RemoteType, Reply, Task};
 use rounds::continue_here;
 use tokio::sync::{mpsc, oneshot};
 use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::errors::EntityError;
 use waltz_client::untyped_entities::{
-    ChangeRun, Engine, Rejected, changes_of_resolved, keyed_changes,
+    CallOptions, Earlier, Engine, Rejected, Target as Entity, keyed_changes,
 };
-use waltz_client::{AppendRequest, Client, LockId, LockKind, Transaction, TransactionId};
+use waltz_client::{
+    AppendRequest, Client, Home, LockId, LockKind, Request, Transaction, TransactionId,
+};
 
 use crate::draft::{Draft, take_request_name};
-use crate::engine::{self, Listener, Signal, locked};
+use crate::engine::{self, Listener, locked};
 use crate::running_jobs::RunningJobs;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list, lock_kind_name};
 
 pub(crate) struct Entities {
-    engine: Engine<Remote>,
-    remote: Remote,
-    closing: Signal,
+    client: Client,
+    remote: Arc<Remote>,
+    /// The engine of each handle, by the binding's number.
+    types: Mutex<BTreeMap<u64, Engine>>,
     tasks: tokio::sync::Mutex<mpsc::UnboundedReceiver<Task>>,
     /// Takes the reply to the task that was fetched last.
     asked: Mutex<Option<oneshot::Sender<Reply>>>,
@@ -44,53 +49,124 @@ pub(crate) struct Entities {
     log: WeakDispatch,
 }
 
+/// An entity, as the binding has named it.
+struct Named {
+    engine: Engine,
+    key: String,
+    home: String,
+}
+
+impl Named {
+    fn entity(&self) -> Entity<'_> {
+        Entity { engine: &self.engine, key: &self.key, home: &self.home }
+    }
+}
+
 impl Entities {
-    /// Takes the kind, the number of partitions, and optionally the cache's capacity and the snapshot version.
-    pub(crate) fn open(
+    pub(crate) fn start(
         client: &Client,
         runtime: &engine::Engine,
-        client_closing: Listener,
+        closing: Listener,
         jobs: RunningJobs,
         request_timeout: Duration,
-        mut arguments: Arguments,
-    ) -> Result<Call, Fault> {
-        let kind = arguments.text("the kind")?;
-        let partitions = arguments.number("partitions")?;
-        if kind.is_empty() || partitions == 0 {
-            return Err(Fault::invalid("entities need a kind and at least one partition"));
-        }
-        let closing = Signal::new();
+    ) -> Call {
         let (sender, tasks) = mpsc::unbounded_channel();
-        let remote = Remote::new(kind, sender, closing.listener(), client_closing, runtime);
-        let mut engine = Engine::new(client.clone(), remote.clone(), partitions);
-        if let Some(capacity) = arguments.optional(|it| it.number("the capacity"))? {
-            engine = engine.capacity(capacity);
-        }
-        if let Some(version) = arguments.optional(|it| it.number("the snapshot version"))? {
-            engine = engine.snapshots(version);
-        }
-        Ok(Call::answer(Arc::new(Self {
-            engine,
-            remote,
-            closing,
+        Call::answer(Arc::new(Self {
+            client: client.clone(),
+            remote: Arc::new(Remote::new(sender, closing, runtime)),
+            types: Mutex::default(),
             tasks: tasks.into(),
             asked: Mutex::default(),
             attached: Mutex::default(),
             jobs,
             request_timeout,
             log: runtime.log().clone(),
-        })))
+        }))
     }
 
-    /// Returns the next task, or nothing once these entities or their client are closed.
+    /// Takes the type's number, its kind, its number of partitions, and optionally the cache's capacity, either the
+    /// snapshot version or the identity of the code, and the form and text of a declared home.
+    fn open(&self, mut arguments: Arguments) -> Result<(), Fault> {
+        let number = arguments.number("a type")?;
+        let kind = arguments.text("the kind")?;
+        let partitions = arguments.number("partitions")?;
+        if kind.is_empty() || partitions == 0 {
+            return Err(Fault::invalid("entities need a kind and at least one partition"));
+        }
+        let capacity = arguments.optional(|it| it.number("the capacity"))?;
+        let version = arguments.optional(|it| it.number("the snapshot version"))?;
+        let code = arguments.optional(|it| it.bytes("the identity of the code"))?;
+        let form = arguments.optional(|it| it.text("the form of the home"))?;
+        let text = arguments.optional(|it| it.text("the text of the home"))?;
+        let home = match (form.as_deref(), text) {
+            (None, _) => None,
+            (Some("key"), _) => Some(Home::Key),
+            (Some("before"), Some(separator)) => Some(Home::Before(separator)),
+            (Some("constant"), Some(home)) => Some(Home::Constant(home)),
+            (Some(form), _) => {
+                return Err(Fault::invalid(format!("{form:?} is no form of a home")));
+            }
+        };
+        let model = Arc::new(RemoteType { remote: self.remote.clone(), number, home });
+        let engine = Engine::new(self.client.clone(), &kind, model, partitions);
+        let engine = version
+            .into_iter()
+            .fold(capacity.into_iter().fold(engine, Engine::capacity), Engine::snapshots);
+        let engine = code.as_deref().into_iter().fold(engine, Engine::snapshots_of_code);
+        locked(&self.types).insert(number, engine);
+        Ok(())
+    }
+
+    fn take_type(&self, arguments: &mut Arguments) -> Result<Engine, Fault> {
+        locked(&self.types).get(&arguments.number("a type")?).cloned().ok_or_else(Fault::closed)
+    }
+
+    /// Takes a type, a key and its home.
+    fn take_entity(&self, arguments: &mut Arguments) -> Result<Named, Fault> {
+        Ok(Named {
+            engine: self.take_type(arguments)?,
+            key: arguments.text("a key")?,
+            home: arguments.text("a home")?,
+        })
+    }
+
+    /// Takes the decision's number, its entities, and optionally its job, its timeout, its request name and its
+    /// fingerprint. A decision that was discarded because of a request name returns the earlier transaction and its answer.
+    fn decide(&self, mut arguments: Arguments) -> Result<Call, Fault> {
+        let decision =
+            RemoteDecision { remote: self.remote.clone(), number: arguments.number("a decision")? };
+        let entities =
+            arguments.each("entities", |it| self.take_entity(&mut it.list("an entity")?))?;
+        if entities.is_empty() {
+            return Err(Fault::invalid("a decision needs at least one key"));
+        }
+        let staging = arguments.optional(|it| self.jobs.find(it.number("a job")?))?;
+        let timeout = arguments.optional(|it| it.duration("a timeout"))?;
+        let request = arguments.optional(|it| it.text("a request name"))?.map(Request::new);
+        let fingerprint = arguments.optional(|it| it.bytes("a fingerprint"))?;
+        let request =
+            request.map(|request| fingerprint.into_iter().fold(request, Request::fingerprint));
+        Ok(Call::polled(async move {
+            let targets = Vec::from_iter(entities.iter().map(Named::entity));
+            let mut deciding = pin!(Engine::decide(
+                &targets,
+                Arc::new(decision),
+                CallOptions { request, staging, timeout }
+            ));
+            let earlier = poll_fn(|cx| continue_here(|| deciding.as_mut().poll(cx))).await?;
+            Ok(earlier.map(|Earlier { id, answer, .. }| list![id, answer]).into())
+        }))
+    }
+
+    /// Returns the next task, or nothing once the client is closed.
     async fn next(&self) -> Option<Value> {
-        let task = self.remote.unless_closed(self.tasks.lock().await.recv()).await??;
+        let task = self.remote.closing.clone().unless(self.tasks.lock().await.recv()).await??;
         Some(self.hand_out(task))
     }
 
     /// Returns the next task if that needs no waiting.
     fn try_next(&self) -> Option<Value> {
-        if self.remote.is_closed() {
+        if self.remote.closing.has_happened() {
             return None;
         }
         let task = self.tasks.try_lock().ok()?.try_recv().ok()?;
@@ -102,13 +178,7 @@ impl Entities {
         task
     }
 
-    /// Takes the timeout of a call, and returns an engine that applies it. Without a timeout, no engine is cloned.
-    fn take_timeout(&self, arguments: &mut Arguments) -> Result<Option<Engine<Remote>>, Fault> {
-        let timeout = arguments.optional(|it| it.duration("a timeout"))?;
-        Ok(timeout.map(|timeout| self.engine.with_timeout(timeout)))
-    }
-
-    fn reply(&self, reply: Result<Arguments, Rejected>) -> Call {
+    fn reply(&self, reply: Result<Arguments, Failure>) -> Call {
         let attached = std::mem::take(&mut *locked(&self.attached));
         let asked = locked(&self.asked).take();
         if let Some(asked) = asked {
@@ -127,7 +197,9 @@ impl Target for Entities {
             "fail" => {
                 let reason = arguments.text("a message")?;
                 let index = arguments.number("a count")?;
-                self.reply(Err(Rejected { index, reason }))
+                let was_decoded = arguments.flag("whether the change was decoded")?;
+                let step = arguments.number("a step")?;
+                self.reply(Err(Failure { rejected: Rejected { index, reason, was_decoded }, step }))
             }
             "once" => {
                 let name = take_request_name(&mut arguments)?;
@@ -141,56 +213,54 @@ impl Target for Entities {
                 Call::answer(())
             }
             "close" => {
-                self.closing.give();
+                let forgotten = locked(&self.types).remove(&arguments.number("a type")?);
+                drop(forgotten);
                 Call::answer(())
             }
-            _ if self.remote.is_closed() => return Err(Fault::closed()),
+            _ if self.remote.closing.has_happened() => return Err(Fault::closed()),
             // These calls are not spawned, because a task that ends with the client could not report a doubt.
-            // A decision that was discarded because of its request name returns the earlier transaction.
-            "decide" => {
-                let decision = arguments.number("a decision")?;
-                let entities = arguments.pairs("a key")?;
-                if entities.is_empty() {
-                    return Err(Fault::invalid("a decision needs at least one key"));
-                }
-                let staging = arguments.optional(|it| self.jobs.find(it.number("a job")?))?;
-                let limited = self.take_timeout(&mut arguments)?;
-                Call::polled(async move {
-                    let entities: Vec<_> =
-                        entities.iter().map(|(key, home)| (&**key, &**home)).collect();
-                    let engine = limited.as_ref().unwrap_or(&self.engine);
-                    let mut deciding = pin!(engine.decide(&entities, decision, staging));
-                    match poll_fn(|cx| continue_here(|| deciding.as_mut().poll(cx))).await {
-                        Err(EntityError::Repeated(id)) => Ok(id.into()),
-                        decided => Ok(decided?.into()),
-                    }
-                })
-            }
+            "decide" => self.decide(arguments)?,
+            "open" => Call::answer(self.open(arguments)?),
             "repair" => {
-                let key = arguments.text("a key")?;
-                let home = arguments.text("a home")?;
+                let named = self.take_entity(&mut arguments)?;
                 let id = TransactionId(arguments.number("an id")?);
                 let changes = arguments.each("changes", |it| it.bytes("a change"))?;
                 let reason = arguments.text("the reason")?;
-                let limited = self.take_timeout(&mut arguments)?;
+                let timeout = arguments.optional(|it| it.duration("a timeout"))?;
                 Call::polled(async move {
-                    let engine = limited.as_ref().unwrap_or(&self.engine);
-                    Ok(engine.repair((&key, &home), id, &changes, &reason).await?.into())
+                    Ok(named.entity().repair(id, &changes, &reason, timeout).await?.into())
+                })
+            }
+            // Takes an entity, the number of the decision that is the condition, and the timeout.
+            "wait_until" => {
+                let named = self.take_entity(&mut arguments)?;
+                let number = arguments.number("a decision")?;
+                let condition = Arc::new(RemoteDecision { remote: self.remote.clone(), number });
+                let timeout = arguments.duration("a timeout")?;
+                Call::polled(async move {
+                    Ok(named.entity().wait_until(condition, timeout).await?.into())
                 })
             }
             "wait_until_applied" => {
-                let key = arguments.text("a key")?;
-                let home = arguments.text("a home")?;
+                let named = self.take_entity(&mut arguments)?;
                 let timeout = arguments.optional(|it| it.duration("a timeout"))?;
                 let timeout = timeout.unwrap_or(self.request_timeout);
+                Call::polled(
+                    async move { Ok(named.entity().wait_until_applied(timeout).await?.into()) },
+                )
+            }
+            "is_strict" => {
+                let engine = self.take_type(&mut arguments)?;
+                let (partition, id) = (arguments.partition()?, arguments.number("an id")?);
                 Call::polled(async move {
-                    Ok(self.engine.wait_until_applied((&key, &home), timeout).await?.into())
+                    Ok(engine.is_strict(partition, TransactionId(id)).await?.into())
                 })
             }
-            // Takes whether the check runs only by default. Returns why it has failed, or nothing.
+            // Takes a type, and whether the check runs only by default. Returns why it has failed, or nothing.
             "check" => Call::polled(async move {
+                let engine = self.take_type(&mut arguments)?;
                 let by_default = arguments.flag("whether the check runs by default")?;
-                Ok(match self.engine.check().await {
+                Ok(match engine.check().await {
                     Ok(_) => Value::Nothing,
                     Err(mistake @ EntityError::Mistake { .. }) => mistake.to_string().into(),
                     Err(error) if by_default => {
@@ -229,22 +299,4 @@ pub(crate) fn changes(mut arguments: Arguments) -> Result<Call, Fault> {
         let changes = keyed_changes(&kind, &transaction).await?;
         Ok(changes.into_iter().map(|(key, data)| list![key, data]).collect())
     }))
-}
-
-/// Takes a list with the partition, event and data of each transaction that a read model has got. Lists each
-/// [`ChangeRun`] as its kind's index, its partition, its number of partitions, and the pairs of key and change.
-pub(crate) fn read_model_changes(mut arguments: Arguments) -> Result<Call, Fault> {
-    let transactions = arguments.each("transactions", |it| {
-        let mut fields = it.list("a transaction")?;
-        Ok((fields.partition()?, fields.optional(|it| it.text("an event"))?, fields.bytes("data")?))
-    })?;
-    let transactions = transactions
-        .iter()
-        .map(|(partition, event, data)| (*partition, event.as_deref(), data.clone()));
-    let runs = changes_of_resolved(transactions).map_err(Fault::failed)?;
-    let runs = runs.into_iter().map(|ChangeRun { kind, partition, partitions, changes }| {
-        let changes: Value = changes.into_iter().map(|(key, change)| list![key, change]).collect();
-        list![kind as u64, partition, partitions, changes]
-    });
-    Ok(Call::answer(runs.collect::<Value>()))
 }

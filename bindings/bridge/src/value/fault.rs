@@ -11,7 +11,7 @@ use waltz_client::errors::{
 };
 use waltz_client::import::ImportError;
 use waltz_client::operator::{Generation, OperateError};
-use waltz_client::workers::{FinalFailure, WorkerError};
+use waltz_client::workers::{FinalFailure, UnreadableChange, WorkerError};
 use waltz_client::{ClientId, ClusterKey, InDoubt, Mark, PartitionId, ReqId, TransactionId};
 
 use crate::value::{Value, list};
@@ -136,6 +136,7 @@ from_classified!(
     AppendError,
     ClientError,
     ConnectError,
+    EntityError,
     FeedError,
     FetchError,
     OnceError,
@@ -147,37 +148,14 @@ from_classified!(
 impl From<SubmitError> for Fault {
     fn from(error: SubmitError) -> Self {
         if let SubmitError::Context(cause) = &error
-            && let wrapped = cause.source().filter(|_| cause.is::<FinalFailure>())
+            && let wrapped = cause
+                .source()
+                .filter(|_| cause.is::<FinalFailure>() || cause.is::<UnreadableChange>())
             && let Some(fault) = wrapped.unwrap_or(&**cause).downcast_ref::<Self>()
         {
             return fault.clone();
         }
         Self::new(error.kind(), error)
-    }
-}
-
-impl From<EntityError> for Fault {
-    fn from(error: EntityError) -> Self {
-        let kind = match error.clone() {
-            EntityError::Read(cause) => cause.kind(),
-            EntityError::Append(cause) => cause.kind(),
-            EntityError::NotFed(_) => Kind::Unavailable,
-            EntityError::Hold(_, cause) => cause.kind(),
-            EntityError::Unreadable { partition, id, .. } => Kind::Unreadable(partition, id),
-            EntityError::Unwritable(_)
-            | EntityError::Apart(..)
-            | EntityError::Twice(_)
-            | EntityError::Invalid(_)
-            | EntityError::NoReadModel(_)
-            | EntityError::OutsideJob { .. } => Kind::Invalid,
-            EntityError::Layout { .. } | EntityError::NotBlocked(..) => Kind::Refused,
-            EntityError::Closed => Kind::Closed,
-            EntityError::TimedOut(_) => Kind::TimedOut,
-            EntityError::NotApplied(cause) => cause.kind(),
-            EntityError::Abandoned | EntityError::InDoubt(_) => Kind::InDoubt(None),
-            _ => Kind::Failed,
-        };
-        Self::new(kind, error)
     }
 }
 

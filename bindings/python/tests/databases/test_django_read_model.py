@@ -1,5 +1,6 @@
 """A Django service that decides on entities, and queries a read model. The guide shows parts of it."""
 
+import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -12,9 +13,11 @@ import waltz
 import waltz.django
 from waltz.django._copy import copy_database
 from waltz.django.testing import empty_log
+from waltz.testing import MemoryKeyStore
 
 from .conftest import Store
 from .layers import configure_django, owning_in_django
+from .test_read_model_failures import Outage
 
 
 @dataclass
@@ -67,6 +70,29 @@ def test_a_view_reads_its_own_decision(project: None) -> None:
         assert handle is waltz.django.entities(Account, 4)
     with pytest.raises(waltz.Closed):
         handle.read("ada")
+
+
+def blank(person: str) -> None:
+    Balance.objects.filter(account=person).update(cents=0)
+
+
+erasing = waltz.ReadModel(Account, add_to_balance, erase=blank)
+
+
+@pytest.mark.parametrize("store", ["postgres"], indirect=True)
+def test_a_process_starts_without_its_database_and_applies_erasures_later(project: None, store: Store, node) -> None:
+    with contextlib.closing(Outage(store)) as outage:
+        connections.close_all()
+        connections.settings["default"]["PORT"] = outage.port
+        with override_settings(WALTZ={"APPLY": f"{__name__}.erasing", "CLIENT": {"server": node}}):
+            accounts = waltz.django.entities(Account, 1)
+            for key in "ada", "bob":
+                accounts.decide(key, lambda _: ([7], None), timeout=60)
+            outage.is_down = False
+            accounts.wait_applied("bob", timeout=60)
+            waltz.Vault(waltz.django.client(), MemoryKeyStore()).erase("ada")
+            waltz.django.client().flush()
+    assert store.execute("SELECT account, cents FROM balances ORDER BY account") == [("ada", 0), ("bob", 7)]
 
 
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)

@@ -2,11 +2,7 @@
 
 import asyncio
 import contextlib
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,8 +14,7 @@ import waltz.sqlalchemy
 
 from .conftest import Store
 
-TABLE = "CREATE TABLE entries (number INT PRIMARY KEY, entity VARCHAR(20), cents INT)"
-EXAMPLE = Path(__file__).parents[4] / "examples/accounts/accounts.py"
+TABLE = "CREATE TABLE IF NOT EXISTS entries (number INT PRIMARY KEY, entity VARCHAR(20), cents INT)"
 
 
 class Account(waltz.Entity):
@@ -149,6 +144,33 @@ def test_a_job_changes_an_entity_of_a_read_model(cluster, sqlite) -> None:
         assert (accounts.read("ada").cents, entries(sqlite)) == (20, [("ada", 10), ("ada", 10)])
 
 
+def test_a_read_model_gets_a_decision_over_several_types_from_callers_and_jobs(cluster, sqlite) -> None:
+    def charge(account: Account, card: Card) -> tuple[list[list[Any]], int]:
+        return [[{"amount": -1}], [{"amount": card.cents + 1}]], account.cents
+
+    with serving(cluster, sqlite, waltz.ReadModel(Account, record) + waltz.ReadModel(Card, record)) as client:
+        accounts, cards = client.entities(Account, 1), client.entities(Card, 1)
+        client.worker("fee", events=["due"])(
+            lambda job: client.decide((accounts.within(job)["ada"], cards["visa"]), charge)
+        )
+        assert client.decide((accounts["ada"], cards["visa"]), charge, request="r", store_answer=True) == 0
+        cards.wait_applied("visa", timeout=60)
+        assert entries(sqlite) == [("ada", -1), ("visa", 1)]
+        client.append(0, "", event="due")
+        client.wait_for_jobs(timeout=60)
+        assert entries(sqlite)[2:] == [("ada", -1), ("visa", 2)]
+
+
+def test_a_read_model_leaves_out_a_tag(cluster, sqlite) -> None:
+    with serving(cluster, sqlite, waltz.ReadModel(Account, record)) as client:
+        accounts = client.entities(Account, 1)
+        book(accounts, 1)
+        client.append(0, '{"amount": 500}', event="offered", tags=[waltz.Lock("account", "ada")])
+        book(accounts, 2)
+        accounts.wait_applied("ada", timeout=10)
+        assert entries(sqlite) == [("ada", 1), ("ada", 2)]
+
+
 def test_a_read_model_that_is_wired_wrongly_fails_loudly(cluster, client, sqlite, until) -> None:
     read_model = waltz.ReadModel(Account, record)
     with pytest.raises(ValueError, match="no read model"):
@@ -181,17 +203,8 @@ def test_sqlalchemy_passes_its_session(cluster, sqlite) -> None:
     with waltz.sqlalchemy.Service(
         waltz.sqlalchemy.Database(engine, waltz.ReadModel(Account, record_in), owned_tables=["entries"]), server=cluster
     ) as service:
-        accounts = service.client.entities(Account, 1)
+        accounts = service.entities(Account, 1)
+        assert accounts is service.entities(Account, 1)
         book(accounts, 2)
         accounts.wait_applied("ada", timeout=60)
         assert entries(sqlite) == [("ada", 1), ("ada", 2)]
-
-
-def test_the_example_shows_each_decision(waltz_program, node, tmp_path) -> None:
-    def run(*command: object) -> str:
-        variables = {**os.environ, "WALTZ_SERVER": node}
-        return subprocess.check_output(list(map(str, command)), cwd=tmp_path, env=variables, text=True)
-
-    run(waltz_program, "admin", "log", "create", "accounts")
-    assert run(sys.executable, EXAMPLE, "ada", 100) == "ada 100\n"
-    assert run(sys.executable, EXAMPLE, "ada", -101) == "too little money\nada 100\n"

@@ -1,8 +1,6 @@
 """The examples that are single scripts pass the checks under concurrent callers, and ignore the events of others."""
 
-import contextlib
 import importlib.util
-import runpy
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -64,18 +62,3 @@ def test_the_box_office_sells_only_what_the_customer_can_pay(run):
         assert tickets.answer(["balance", "ada"]) == "0"
 
     run("tickets", buy)
-
-
-def test_the_read_model_of_the_accounts_is_never_overdrawn(cluster, sqlite):
-    script = runpy.run_path(EXAMPLES / "accounts/accounts.py")
-    read_model = waltz.ReadModel(script["Account"], script["add_to_balance"])
-    with (
-        contextlib.closing(waltz.Database(sqlite.connect, read_model, tables=[script["TABLE"]])) as database,
-        waltz.connect(cluster, callbacks=database, checks=True) as client,
-    ):
-        accounts = client.entities(script["Account"], 1)
-        client.append(0, b"\xff", event="parking.paid")
-        accounts.decide("ada", lambda account: account.book(5))
-        booked = concurrently(lambda cents: accounts.decide("ada", lambda account: account.book(cents)), [-2] * 4)
-        accounts.wait_applied("ada")
-    assert (sum(booked), sqlite.execute("SELECT * FROM balances")) == (2, [("ada", 1)])

@@ -17,8 +17,7 @@ from waltz_testkit.nodes import Node
 
 from .browser import chromium
 from .layers import SQLITE, UNTRIED
-from .test_read_model import TABLE as ENTRIES
-from .test_read_model import Account, append_as_other_program, entries, record
+from .test_read_model import Account, append_as_other_program, entries, record, serving
 
 TABLE = "CREATE TABLE sales (id INTEGER PRIMARY KEY, cents INTEGER)"
 STALLS = ".wrong-list > li:has(.detail)"
@@ -170,19 +169,31 @@ def test_a_value_that_comes_too_late_is_reported(client, sqlite, new_layer, capl
     assert skip_count(layer.client) == 0
 
 
-def test_a_read_model_skips_no_change_of_its_entities(cluster, sqlite, monkeypatch, caplog):
+def test_the_status_of_a_stalled_read_model_has_a_value_that_frees_it(site, sqlite, monkeypatch, until):
+    read_model = waltz.ReadModel(Account, record)
+    with serving(site.address, sqlite, read_model, service="rows") as service:
+        changes = [{"amount": 5}, {"amount": 7}]
+        service.entities(Account, 1).decide_together(["o'hara", "ada"], lambda *_: ([changes[:1], changes[1:]], None))
+        until(lambda: site.stalls().get("rows", {}).get("skip"))
+        stall = site.stalls()["rows"]
+    assert 'the account entity "o\'hara"' in stall["error"] and "call `repair`" in stall["remedy"]
+    monkeypatch.setenv("WALTZ_SKIP_TRANSACTIONS", stall["skip"])
+    with serving(site.address, sqlite, read_model) as service:
+        service.flush()
+    assert entries(sqlite) == [("ada", 7)]
+
+
+def test_a_read_model_can_skip_a_whole_transaction(cluster, sqlite, monkeypatch):
     def catch_up():
-        database = waltz.Database(sqlite.connect, waltz.ReadModel(Account, record))
-        with contextlib.closing(database), waltz.connect(cluster, callbacks=database, partitions=[0]) as service:
+        with serving(cluster, sqlite, waltz.ReadModel(Account, record), partitions=[0]) as service:
             service.flush()
 
-    sqlite.execute(ENTRIES)
     catch_up()
-    append_as_other_program(cluster, '{"amount": 5}')
+    for amount in 5, 6:
+        append_as_other_program(cluster, json.dumps({"amount": amount}))
     monkeypatch.setenv("WALTZ_SKIP_TRANSACTIONS", value_for(sqlite, 0))
     catch_up()
-    assert entries(sqlite) == [("ada", 5)]
-    assert "a read model of entities has to apply every transaction" in caplog.text
+    assert entries(sqlite) == [("ada", 6)]
 
 
 def test_an_invalid_value_is_refused_at_the_start(sqlite, monkeypatch):

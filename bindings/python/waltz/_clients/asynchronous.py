@@ -31,8 +31,9 @@ from .._values import (
     micros,
     position_of,
 )
-from .connection import Connection, Reading, Server, positions_of
+from .connection import Reading, Server, positions_of
 from .entities import AsyncEntities, E
+from .entity_decisions import AsyncEntityDecisions
 from .imports import ImportProgress, OnProgress, Row, import_options, run_import_async
 from .recurring import AsyncScheduleWorker, Every, Schedule, Zone
 from .workers import AsyncWorker, Handler, WorkerOptions
@@ -99,7 +100,7 @@ class AsyncFeed(Reading):
         self.close()
 
 
-class AsyncClient(Connection):
+class AsyncClient(AsyncEntityDecisions):
     """An asyncio client, created by `connect_async`.
 
     If you cancel a call, a transaction that was already sent may still commit, and the outcome is not reported. Pass
@@ -311,12 +312,10 @@ class AsyncClient(Connection):
         return mark
 
     def entities(
-        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> AsyncEntities[E]:
         """Returns a handle to the entities of one type. `Client.entities` describes the arguments."""
-        entities = AsyncEntities(self, type, partitions, capacity, snapshots)
-        entities._calls = self._calls
-        return entities
+        return AsyncEntities(self, type, partitions, capacity, snapshots)
 
     def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], AsyncWorker]:
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""

@@ -29,8 +29,9 @@ from .._values import (
     micros,
     position_of,
 )
-from .connection import Connection, Reading, Server, positions_of
+from .connection import Reading, Server, positions_of
 from .entities import E, Entities
+from .entity_decisions import EntityDecisions
 from .imports import ImportProgress, OnProgress, Row, import_options, run_import
 from .recurring import Every, Schedule, ScheduleWorker, Zone
 from .workers import Handler, Worker, WorkerOptions
@@ -106,7 +107,7 @@ class Feed(Reading):
         self.close()
 
 
-class Client(Connection):
+class Client(EntityDecisions):
     """A blocking client, created by `connect`. Any number of threads may share it. Timeouts are in seconds."""
 
     def submit(
@@ -378,13 +379,16 @@ class Client(Connection):
         return mark
 
     def entities(
-        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> Entities[E]:
-        """Returns a handle to the entities of one type. Keep it, because it has their cache and a thread.
+        """Returns a handle to the entities of one type. Keep it, because it has their cache.
 
         They are spread over the log's first `partitions` partitions. The log records that number, and calls with
-        another one raise `Refused`. `capacity` entities are cached, 100,000 by default. `snapshots` enables snapshots
-        and is their version: increase it when `apply` changes.
+        another one raise `Refused`. `capacity` entities are cached, 100,000 by default.
+
+        `snapshots=True` enables snapshots that serve only the code that wrote them. A number instead is a version, and
+        your promise that all code with that version computes the same states. A dataclass or a pydantic model needs no
+        code for snapshots, and any other class implements `snapshot` and `restore`.
         """
         return Entities(self, type, partitions, capacity, snapshots)
 

@@ -18,9 +18,11 @@ from .._execution.turns import Turns
 from .._native import Object, Transaction, library
 from .._sql.checks import Checks, Recording
 from .._support.loop import Calls
+from .._support.process import PerProcess
 from .._support.tracing import current_labels
 from .._values import Position, Query, alternatives, checked_mark, micros
 from . import workers
+from .entity_worker import EntityWorker
 from .health import Health, health_of
 from .in_process import InProcessCluster
 
@@ -74,6 +76,7 @@ class Connection:
         pairs = [(key, _setting(key, value)) for key, value in given.items() if value is not None]
         kinds = callbacks._marks.read_model_kinds if isinstance(callbacks, DatabaseCallbacks) else ()
         self._native: Object = opener.ask("open", pairs, callbacks is not None, bool(lazy), kinds)
+        self._entity_worker = PerProcess(partial(EntityWorker, self._native))
         calls = None
         turns = Turns(partial(_pending, self._native))
         if loop is not None:

@@ -23,10 +23,10 @@ class _Worker(NamedTuple):
     snapshot: bool
 
 
-def _adapting(handler: Handler, adapt_decision: AdaptDecision) -> Handler:
-    def handle(job: Job) -> object:
+def _adapting(function: Callable[..., object], adapt_decision: AdaptDecision) -> Callable[..., object]:
+    def handle(job: Job, *arguments: object) -> object:
         job._adapt = adapt_decision
-        return handler(job)
+        return function(job, *arguments)
 
     return handle
 
@@ -45,6 +45,9 @@ class Declarations:
         if not isinstance(name, str):
             raise TypeError('a worker needs a name: write `worker("name")`')
         _parse(name, options)
+        if (on_exhausted := options.get("on_exhausted")) is not None:
+            self._require(on_exhausted, "on_exhausted")
+        snapshot = snapshot and options.get("reads_rows", True)
 
         def declare(handler: H) -> H:
             self._require(handler, "handler")
@@ -80,8 +83,13 @@ class Declarations:
         # A worker that starts at the log's end must not miss the first event of a schedule.
         for one in sorted(chosen, key=lambda one: isinstance(one, Schedule)):
             if isinstance(one, _Worker):
-                handler = _adapting(in_snapshot(one.handler) if one.snapshot else one.handler, adapt_decision)
-                started(await resolved(client.worker(one.name, **one.options)(handler)))
+                handler = in_snapshot(one.handler) if one.snapshot else one.handler
+                options = one.options.copy()
+                if options.get("reads_rows", True):
+                    handler = _adapting(handler, adapt_decision)
+                    if (on_exhausted := options.get("on_exhausted")) is not None:
+                        options["on_exhausted"] = _adapting(on_exhausted, adapt_decision)
+                started(await resolved(client.worker(one.name, **options)(handler)))
             elif isinstance(client, AsyncClient):
                 started(await AsyncScheduleWorker(client, one))
             else:

@@ -10,7 +10,7 @@ import signal
 import threading
 import time
 import traceback
-from collections.abc import Callable, Coroutine, Generator, Iterable
+from collections.abc import Callable, Collection, Coroutine, Generator, Iterable
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
 
@@ -25,6 +25,7 @@ from .._support.functions import awaited, finished, require_function, require_sy
 from .._support.thread_hooks import end_thread, hooked_task
 from .._support.tracing import continuing, current_labels, running
 from .._values import micros, since_1970
+from .dispatch import Dispatcher, EntitiesOption, OnExhausted, Subscription
 
 if TYPE_CHECKING:
     from .asynchronous import AsyncClient
@@ -46,19 +47,35 @@ class WorkerOptions(TypedDict, total=False):
 
     An event that is added later makes jobs from then on.
     """
+    entities: EntitiesOption
+    """Makes a job of each change of these entities. `Job.change` returns it, and `Job.key` its entity's key.
+
+    The changes of one transaction run one after another, each with its own id, attempts and result. A worker that is
+    declared before its client exists can give a function, which takes the client and returns the handle.
+    """
+    changes: Collection[type]
+    """The classes of the changes of `entities` that are jobs; all by default. An added one makes jobs from then on."""
     key: str
     """The label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered.
 
     The label "key.0" has the key of a changed entity. The key of an erasure is the person's id.
     """
     version: int
-    """Increase this to remove an event or to change the key; 0 by default."""
+    """Increase this to remove an event or a class of changes, or to change the key; 0 by default."""
     start: Literal["beginning", "end"] | datetime | None
     """Where a new worker begins. It is required if the log already has its events. An existing worker ignores it."""
     concurrency: int
     """How many handlers this process runs at a time; 8 by default. Up to 64 that have timed out don't count."""
     attempts: int
     """How many failures park a job; 10 by default."""
+    on_exhausted: OnExhausted
+    """Ends a job whose attempts are used up, which is then not parked. It takes the `Job` and an `Exhaustion`.
+
+    It runs in place of the handler, and what it appends or decides is committed exactly once, with the job's
+    completion. If it raises an exception, it runs again after a backoff. Only `FinalFailure` parks the job.
+    """
+    reads_rows: bool
+    """False declares that the jobs don't read the client's database. They then go on while it is stalled or down."""
     backoff: float
     """The wait before the first retry; 1 by default. It doubles with each failure."""
     max_backoff: float
@@ -69,14 +86,35 @@ class WorkerOptions(TypedDict, total=False):
     """How long a silent process keeps its jobs; 3 by default."""
 
 
+def _prepare(
+    client: object, name: str, options: WorkerOptions, require: Callable[[object, str], None]
+) -> tuple[tuple[object, ...], Dispatcher]:
+    """Returns the arguments of the native call, and what calls the application's functions."""
+    arguments = _parse(name, options)
+    if (on_exhausted := options.get("on_exhausted")) is not None:
+        require(on_exhausted, "on_exhausted")
+    entities = options.get("entities")
+    subscription = None if entities is None else Subscription(client, entities, options.get("changes"))
+    subscribed = (None, None) if subscription is None else (subscription.kind, subscription.names)
+    flags = on_exhausted is not None, bool(options.get("reads_rows", True))
+    return (*arguments, *subscribed, *flags), Dispatcher(subscription, on_exhausted)
+
+
 def _parse(name: str, options: WorkerOptions) -> tuple[object, ...]:
-    """Returns the arguments of the native call."""
+    """Checks the options, and returns the arguments of the native call that need no client."""
     if unknown := options.keys() - WorkerOptions.__annotations__.keys():
         raise TypeError(f"a worker has no option {min(unknown)!r}; it has {', '.join(WorkerOptions.__annotations__)}")
     concurrency = options.get("concurrency", 8)
     start = options.get("start")
     if not 1 <= concurrency <= 4096:
         raise ValueError(f"`concurrency` has to be from 1 to 4096, not {concurrency}")
+    if isinstance(options.get("entities"), type):
+        raise TypeError("`entities` has to be a handle, such as `client.entities(Order, 4)`, and not a class")
+    if (changes := options.get("changes")) is not None:
+        if options.get("entities") is None:
+            raise TypeError("`changes` needs the option `entities`")
+        if not isinstance(changes, Collection) or not changes or not all(isinstance(one, type) for one in changes):
+            raise TypeError(f"`changes` has to be a list of one or more classes, not {changes!r}")
     definition = options.get("events"), options.get("key"), options.get("version")
     first = since_1970(start) if isinstance(start, datetime) else start
     times = options.get("backoff"), options.get("max_backoff"), options.get("timeout"), options.get("lease")
@@ -110,7 +148,8 @@ class Worker:
         self.handler = handler
         self._client = client
         self._name = name
-        native, timeout = self._open(_parse(name, options))
+        arguments, self._dispatcher = _prepare(client, name, options, require_synchronous)
+        native, timeout = self._open(arguments)
         self._native: Object = native
         self._timeout: float = timeout / 1e6
         self._threads: set[threading.Thread] = set()
@@ -175,7 +214,7 @@ class Worker:
     def _attempt(self, job: Job) -> None:
         try:
             with hooked_task(), running(self._name, job.attempt, job.transaction), job._caller:
-                finished(self.handler(job), "handler")
+                finished(self._dispatcher.call(self.handler, job), "handler")
                 trace = current_labels()
             if (decide := job._complete(trace)) is not None:
                 with hooked_task(), continuing(trace), contextlib.suppress(*_DISCARDED):
@@ -199,7 +238,8 @@ class AsyncWorker:
         # Cancelling a task cancels the future that it awaits at once. So this shows that all tasks were cancelled, as
         # at the end of `asyncio.run`, before any handler has seen its own cancellation.
         self._shutdown: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._starting = asyncio.create_task(self._start(_parse(name, options)))
+        arguments, self._dispatcher = _prepare(client, name, options, require_function)
+        self._starting = asyncio.create_task(self._start(arguments))
         client._async_workers.add(self)
 
     def __await__(self) -> Generator[Any, None, "AsyncWorker"]:
@@ -304,7 +344,7 @@ class AsyncWorker:
         try:
             with running(self._name, job.attempt, job.transaction):
                 async with job._caller:
-                    await awaited(self.handler(job), "handler")
+                    await awaited(self._dispatcher.call(self.handler, job), "handler")
                 trace = current_labels()
             return None if (decide := job._complete(trace)) is None else (decide, trace)
         except BaseException as error:

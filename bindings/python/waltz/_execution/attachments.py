@@ -9,7 +9,7 @@ from .draft import Draft, group_arguments, members
 
 
 class Attachments:
-    """The last argument of a function of `Entities.decide_with`, valid for one run.
+    """The last argument of a function of `decide_with`, valid for one run.
 
     What the function adds is committed atomically with its changes, or dropped if it raises an exception.
     """
@@ -56,7 +56,7 @@ class Attachments:
         """Names the request, so that it is committed at most once. `since` has no effect.
 
         If the name is already in the log, the call raises `Repeated` even if the function declines or raises, so call
-        this first.
+        this first. The argument `request` of `decide` does the same, and allows a fingerprint and a stored answer.
         """
         self._require_running("once")
         self._entities.ask("once", request)

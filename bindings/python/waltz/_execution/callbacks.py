@@ -7,6 +7,7 @@ import inspect
 import logging
 import operator
 import threading
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent import futures
 from typing import TYPE_CHECKING, Any
@@ -33,6 +34,7 @@ in_callback = contextvars.ContextVar("in_callback", default=False)
 
 _LEVELS = {"ERROR": logging.ERROR, "WARN": logging.WARNING, "INFO": logging.INFO}
 _APPLIED_AT_ONCE = 256
+_SECONDS_OF_A_TURN_IN_THE_LOOP = 0.001
 _SECONDS_BETWEEN_LOOP_CHECKS = 1
 _MOST_THREADS_FOR_TRIALS = 64
 
@@ -118,13 +120,17 @@ async def _one_after(transaction: Transaction, applying: Awaitable[None]) -> int
     return 1
 
 
+def _applies_one_by_one(callbacks: Callbacks) -> bool:
+    return getattr(getattr(callbacks, "apply_some", None), "__func__", None) is Callbacks.apply_some
+
+
 def check_callbacks(callbacks: Callbacks, can_await: bool) -> None:
     """Raises `TypeError` for callbacks that the client could not run."""
     if isinstance(callbacks, type) or not hasattr(callbacks, "position"):
         raise TypeError(f"`callbacks` has to be an instance of `waltz.Callbacks`, not {callbacks!r}")
     names = ["position", "follow", "apply_some", "failed", "feed_ended"]
     # An `apply_some` of the application's own decides what becomes of `apply`.
-    if getattr(type(callbacks), "apply_some", None) is Callbacks.apply_some:
+    if _applies_one_by_one(callbacks):
         names.append("apply")
     require = require_function if can_await else require_synchronous
     for name in names:
@@ -279,7 +285,25 @@ class Worker:
 
     def _apply(self, asker: Object, ready: list[Transaction]) -> None:
         applied = 0
+
+        async def apply_in_loop(apply: Callable[[Transaction], Awaitable[Any]]) -> None:
+            nonlocal applied
+            turn_ends = time.monotonic() + _SECONDS_OF_A_TURN_IN_THE_LOOP
+            for transaction in ready:
+                if tracing.active is not None:
+                    await _one_after(transaction, apply(transaction))
+                elif (result := await apply(transaction)) is not None:
+                    await awaited(result, "apply")
+                applied += 1
+                # An `apply` that never waits would keep the application's other tasks from running.
+                if applied < len(ready) and time.monotonic() > turn_ends:
+                    await asyncio.sleep(0)
+                    turn_ends = time.monotonic() + _SECONDS_OF_A_TURN_IN_THE_LOOP
+
         try:
+            if _applies_one_by_one(self._callbacks) and inspect.iscoroutinefunction(self._callbacks.apply):
+                self._native.check_process()
+                self._result(apply_in_loop(self._callbacks.apply), "apply")
             while applied < len(ready):
                 self._native.check_process()
                 end = applied + _APPLIED_AT_ONCE

@@ -1,6 +1,7 @@
 """Transactions as values, for atomic groups and named requests."""
 
 import asyncio
+import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, NamedTuple
@@ -41,10 +42,11 @@ class AppendedOnce(NamedTuple):
 class Repeated(WaltzError):
     """A decision was discarded, because its request name is already in the log, in transaction `id`.
 
-    The request has succeeded before, so there is nothing to retry. `fetch` returns what it has appended.
+    The request has succeeded before, so there is nothing to retry. `fetch` returns what it has appended, and
+    `answer` what its decision has returned, if that was a decision on entities with `store_answer`.
     """
 
-    def __init__(self, id: int, _source: tuple[Object, int] | None = None) -> None:
+    def __init__(self, id: int, _source: tuple[Object, int] | None = None, _answer: str | None = None) -> None:
         super().__init__(
             f"this request was already appended as transaction {id}; nothing was appended now. "
             "`fetch()` of this exception returns the first attempt's transactions"
@@ -52,6 +54,22 @@ class Repeated(WaltzError):
         self.id = id
         self._source = _source
         """The native client and the partition."""
+        self._answer = _answer
+
+    @property
+    def has_answer(self) -> bool:
+        """Whether the first attempt has stored its answer."""
+        return self._answer is not None
+
+    @property
+    def answer(self) -> Any:
+        """The first attempt's value, as `json.loads` returns it. Raises `AttributeError` unless `has_answer`."""
+        if self._answer is None:
+            raise AttributeError(
+                f"transaction {self.id} has no stored answer, because its decision was made without `store_answer`: "
+                "check `has_answer` first"
+            )
+        return json.loads(self._answer)
 
     def fetch(self) -> list[Transaction]:
         """Loads the first attempt's transaction, or its whole group in order, with the ids that it has chosen."""
@@ -71,7 +89,8 @@ class Repeated(WaltzError):
         return await asyncio.to_thread(self.fetch)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self.id,)
+        # As state, the answer does not keep 0.1.5 from loading the pickle.
+        return type(self), (self.id,), {"_answer": self._answer}
 
 
 def alone(draft: Draft, header: int, *fields: object) -> list[Draft]:

@@ -8,11 +8,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from numbers import Real
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar, overload
 from uuid import UUID
 
-from .._errors import StaleSnapshot, failure_of
+from .._errors import FinalFailure, StaleSnapshot, failure_of, is_unreadable
 from .._native import Transaction, library
+from .._support.evolution import declaration_of
 from .._support.functions import require_function
 from .._values import Data, Lock, key_of, micros, since_1970
 from .callbacks import logger
@@ -22,7 +23,24 @@ from .draft import Draft
 
 JobFailures = Literal["raise", "return", "retry"]
 
+C = TypeVar("C")
+
 _LONGEST_DELAY = timedelta(days=1000 * 365)
+
+
+@dataclass(frozen=True)
+class Exhaustion:
+    """Tells a worker's `on_exhausted` that a job's attempts are used up."""
+
+    attempts: int
+    """The number of failed attempts, including those of `on_exhausted` itself."""
+    reason: str
+    """The reason of the last failure, as the log stores it. It never has the text of the exception."""
+    call_may_have_happened: Literal[True] = True
+    """The handler's call to another system may have taken effect, or may still do so, although its attempt has failed.
+
+    Look the call up or undo it by `job.id`.
+    """
 
 
 class Job(Decision):
@@ -33,23 +51,42 @@ class Job(Decision):
     entities to it. A handler that calls another system can leave its result to `finish_with`.
     """
 
-    __slots__ = ("_adapt", "attempt", "final_decision", "id", "key", "transaction")
+    __slots__ = (
+        "_adapt",
+        "_changes",
+        "_exhaustion",
+        "_has_changes",
+        "attempt",
+        "final_decision",
+        "id",
+        "key",
+        "transaction",
+    )
 
     def __init__(self, task: list[Any], caller: Caller | None = None) -> None:
-        (transaction,), mark, id, key, attempt, native = task
+        (transaction,), mark, id, key, attempt, native, exhaustion, has_changes = task
         super().__init__(transaction.partition, mark, native, caller)
         self.transaction: Transaction = transaction
         """The event, timer or delivered message that caused the job."""
         self.id: str = id
         """The idempotency key for calls to other systems. It is the same in every attempt."""
-        self.key: str | None = key
-        """The key that orders the job, or `None` for an event of a worker without a key."""
+        # `Any` in place of `None`, so that the many workers whose jobs always have a key need no check.
+        self.key: str | Any = key
+        """The key that orders the job, or `None` for an event of a worker without a key.
+
+        For a subscribed change, it is the key of the changed entity.
+        """
         self.attempt: int = attempt
         """One more than the number of recorded failures."""
         self.final_decision: Callable[..., object] | None = None
         """The function that was passed to `finish_with`, for a test to call."""
         self._adapt: Callable[[Callable[..., Any]], Callable[[Decision], Any]] | None = None
         """A framework sets this to run the final decision in a snapshot."""
+        self._exhaustion = None if exhaustion is None else Exhaustion(*exhaustion)
+        self._has_changes = bool(has_changes)
+        """Whether the transaction has changes that the worker may subscribe to."""
+        self._changes: tuple[object, ...] = ()
+        """The change that this job is for, if there is one. A change can be `None`."""
 
     @property
     def data(self) -> bytes:
@@ -64,6 +101,24 @@ class Job(Decision):
         """
         return json.loads(library.ask("json_of", self.data, self.transaction.labels.items()))
 
+    @overload
+    def change(self) -> Any: ...
+    @overload
+    def change(self, expected: type[C]) -> C: ...
+    def change(self, expected: type[Any] = object) -> Any:
+        """Returns the change that this job is for, in a worker with the option `entities`. `key` is its entity's key.
+
+        Raises `TypeError` if the change is not of the class `expected`, or if the job is a timer, a message or another
+        event.
+        """
+        if not self._changes:
+            raise TypeError(
+                f"job {self.id} is no change of the worker's `entities`: its event is {self.transaction.event!r}"
+            )
+        if not isinstance(change := self._changes[0], expected):
+            raise TypeError(f"the change of job {self.id} is a {type(change).__name__}, and no {expected.__name__}")
+        return change
+
     def finish_with(self, decide: Callable[..., object]) -> None:
         """Sets the job's final decision: a function as for `submit`, which runs after the handler has returned.
 
@@ -76,6 +131,21 @@ class Job(Decision):
         if self.final_decision is not None:
             raise ValueError("a job has one final decision, and `finish_with` was already called")
         self.final_decision = decide
+
+    def _choose_change(self, changes: list[tuple[str, Any]], types: tuple[type, ...]) -> bool:
+        """Takes all changes of the transaction, and returns whether a subscribed one is left for this attempt."""
+        subscribed, others = [], []
+        for index, (key, change) in enumerate(changes):
+            if isinstance(change, types):
+                subscribed.append((index, key))
+            else:
+                others.append((index, declaration_of(type(change)).name))
+        if (chosen := self._asker.ask("choose_change", subscribed, others)) is None:
+            return False
+        index, self.id = chosen
+        self.key, change = changes[index]
+        self._changes = (change,)
+        return True
 
     def _complete(self, trace: dict[str, str]) -> Callable[[Decision], Any] | None:
         """Hands over the result, or returns the final decision, which the caller has to submit."""
@@ -99,11 +169,18 @@ class Job(Decision):
         if isinstance(error, StaleSnapshot):
             # The job runs again, as after a conflict.
             return
+        if is_unreadable(error) and not isinstance(error, FinalFailure):
+            # The job waits, and the native library logs that once.
+            return
         # If a coroutine was cancelled after its attempt had ended, the reason has been logged already.
         if had_job or not isinstance(error, asyncio.CancelledError):
             # A logger that raises must not end the handler's thread or event loop.
             with contextlib.suppress(BaseException):
-                logger.warning("attempt %d of job %s has failed", self.attempt, self.id, exc_info=error)
+                if isinstance(error, FinalFailure):
+                    # The handler has chosen this outcome, so a traceback would tell nothing.
+                    logger.warning("attempt %d of job %s has failed finally: %r", self.attempt, self.id, str(error))
+                else:
+                    logger.warning("attempt %d of job %s has failed", self.attempt, self.id, exc_info=error)
 
 
 @dataclass(frozen=True)

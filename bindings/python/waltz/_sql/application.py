@@ -12,8 +12,6 @@ F = TypeVar("F")
 ByEvent = Mapping[str, F]
 Function = Callable[..., object]
 
-_EVENTS_OF_READ_MODEL = ["*", "waltz-erased"]
-
 
 class DatabaseOptions(TypedDict, total=False):
     """The keyword arguments that the databases for DB-API drivers, SQLAlchemy and Django share."""
@@ -73,7 +71,7 @@ class Application:
             if "events" in options:
                 raise TypeError("a `ReadModel` gets the changes of its entities, and takes no `events`")
             self.read_model_kinds = [part.kind for part in apply._parts]
-            self.events = _EVENTS_OF_READ_MODEL
+            self.events = apply._events()
             trials = False if trials is True else trials
             apply = apply_together = apply._call_async if can_await else apply
         self._functions = dict(apply) if isinstance(apply, Mapping) else {"*": apply}

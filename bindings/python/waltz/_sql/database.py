@@ -1,10 +1,12 @@
 """Callbacks that keep a SQL database up to date through a DB-API driver."""
 
 import contextlib
+import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
+from .._errors import DatabaseError
 from .._execution.decision import Decision
 from .._native import Transaction, library
 from .._support.functions import finished
@@ -13,6 +15,7 @@ from .application import Application, ByEvent, DatabaseOptions, texts
 from .borrowing import LoanGuard
 from .drivers import (
     SQLITE_FILES,
+    describe,
     dialect_of,
     disable_autocommit,
     is_usable_here,
@@ -34,6 +37,8 @@ Apply = Callable[[Transaction, Statements], object]
 ApplyTogether = Callable[[list[Transaction], Statements], object]
 
 _SECONDS_FOR_FIRST_CONNECTION = 30
+# A service with a read model starts without its database after this time.
+_SECONDS_FOR_READ_MODEL = 3
 _SECONDS_FOR_LAST_REPLY = 1
 
 
@@ -67,12 +72,22 @@ class _Connection:
                     self.read_reply()
 
 
-def _inspect(connect: Callable[[], Any], dialect: str | None) -> tuple[_Connection, bool]:
+def _inspect(connect: Callable[[], Any], dialect: str | None, seconds: float) -> tuple[_Connection, bool]:
     """Opens a first connection to learn about the driver. Closes it, unless it is to an SQLite database in memory."""
-    first = _Connection(connect(), dialect)
-    if not (is_in_memory := first.is_in_memory()):
-        first.close()
-    return first, is_in_memory
+
+    def inspect() -> tuple[_Connection, bool]:
+        first = _Connection(connect(), dialect)
+        if not (is_in_memory := first.is_in_memory()):
+            first.close()
+        return first, is_in_memory
+
+    with bounded(seconds) as watch:
+        return watch.detached(inspect, lambda _: None)
+
+
+def _is_server_down(error: Exception) -> bool:
+    is_of_sqlite = type(error).__module__ == "sqlite3"
+    return not is_of_sqlite and describe(error, from_driver=True).kind in ("connection", "operational")
 
 
 class _Lease(Lease):
@@ -150,7 +165,8 @@ class Database(MarksCallbacks[_Lease]):
     inside the serializable database transaction that advances the mark. It may be retried, so it must have no other
     side effects, and it can't be a coroutine. The constructor creates the marks table and the application's `tables`.
 
-    A service that decides on entities passes a `ReadModel` as `apply`.
+    A service that decides on entities passes a `ReadModel` as `apply`. If the database's server is down, the
+    constructor then only logs a warning, and the tables are created once the server is back.
 
     `apply_together` gets a list of two or more consecutive transactions in place of `apply`, to save round trips. It
     must have the same effect as `apply` for each. If it raises, they are applied one by one.
@@ -188,9 +204,17 @@ class Database(MarksCallbacks[_Lease]):
         application = Application(apply, apply_together, options)
         library.ask("check_marks_table", marks)
         limits = Limits(pool_size, patience, pool_lifetime, pool_idle)
-        with bounded(max(patience, _SECONDS_FOR_FIRST_CONNECTION)) as watch:
-            first, is_in_memory = watch.detached(lambda: _inspect(connect, dialect), lambda _: None)
-        dialect = first.dialect
+        seconds = max(patience, _SECONDS_FOR_FIRST_CONNECTION)
+        may_be_down = bool(application.read_model_kinds) and dialect != "sqlite"
+        first: _Connection | None
+        try:
+            first, is_in_memory = _inspect(connect, dialect, _SECONDS_FOR_READ_MODEL if may_be_down else seconds)
+            dialect = first.dialect
+        except Exception as error:
+            if not (may_be_down and _is_server_down(error)):
+                raise
+            logging.getLogger("waltz").warning("the read model waits until its database is available: %s", error)
+            first, is_in_memory = None, False
         # An SQLite database in memory lasts only as long as one of its connections.
         self._keeps_memory = first if is_in_memory else None
 
@@ -206,8 +230,8 @@ class Database(MarksCallbacks[_Lease]):
         self._marks = Marks(
             lambda: _Lease(pools.get(), application.apply),
             application,
-            joins_statements=first.joins_statements,
-            dialect=dialect,
+            joins_statements=first is not None and first.joins_statements,
+            dialect=dialect or "other",
             table=marks,
             # `sqlite3` opens no transaction before a query.
             explicit_begin=dialect == "sqlite",
@@ -216,11 +240,23 @@ class Database(MarksCallbacks[_Lease]):
             owned_tables=owned_tables,
         )
         has_one_writer = self._marks.has_one_writer
+        definitions = texts(tables)
+        if first is None:
+            self._marks.prepare = PerProcess(lambda: self._prepare(connect, dialect, seconds, definitions)).get
+            return
         try:
-            self._marks.migrate(texts(tables))
+            self._marks.migrate(definitions)
         finally:
             # Servers often fork after this point. SQLite's file locks break if a connection is open then.
             pools.get().clear()
+
+    def _prepare(self, connect: Callable[[], Any], dialect: str | None, seconds: float, tables: list[str]) -> None:
+        """Does what the constructor could not do without the server."""
+        first, _ = _inspect(connect, dialect, seconds)
+        if first.dialect == "sqlite":
+            raise DatabaseError('the SQLite database was not available at the start: pass `dialect="sqlite"`')
+        self._marks.set_server_dialect(first.dialect, first.joins_statements)
+        self._marks.migrate(tables)
 
     @contextlib.contextmanager
     def snapshot(self, decision: Decision | None = None) -> Iterator[Statements]:

@@ -62,9 +62,16 @@ class Marks(Generic[L]):
         )  # fmt: skip
         self._machine: PerProcess[Object] = PerProcess(lambda: library.ask("marks", *settings))
         self._new_lease, self._unclaimed = new_lease, PerProcess(Unclaimed)
+        self.prepare: Callable[[], object] = lambda: None
+        """Runs before each operation but `migrate`, which it may call."""
         is_watched = bool(self._machine.get().ask("is_watched"))
         self._options = Options(new_runtime, is_watched, dialect == "sqlite", application.applies_together)
         self.has_one_writer = bool(self._machine.get().ask("has_one_writer"))
+
+    def set_server_dialect(self, dialect: str, joins_statements: bool) -> None:
+        """Replaces the dialect of this process's state machine, before its first operation."""
+        self._machine.get().ask("set_dialect", dialect, joins_statements)
+        self._options = self._options._replace(is_watched=bool(self._machine.get().ask("is_watched")))
 
     def with_leases(self, new_lease: Callable[[], L]) -> "Marks[L]":
         """The same state machine, which knows the followed logs, on other connections."""
@@ -163,6 +170,8 @@ class Marks(Generic[L]):
             operation.close()
 
     def _start(self, name: str, arguments: tuple[object, ...], caller: Caller | None) -> Operation[L]:
+        if name != "migrate":
+            self.prepare()
         interruption = None if caller is None else caller.interruption
         operation = Operation(self._machine.get().ask(name, *arguments), self._new_lease, self._options, interruption)
         operation.watch.unclaimed = self._unclaimed.get()

@@ -1,4 +1,4 @@
-"""The kind of an entity type, and the JSON of its changes and snapshots."""
+"""The kind of an entity type, and the JSON of untyped changes, snapshots and answers."""
 
 import json
 from typing import Any, NoReturn
@@ -18,21 +18,14 @@ def encode(value: object) -> bytes:
     return _ENCODER.encode(value).encode()
 
 
-def encode_changes(changes: object) -> list[bytes]:
-    # Iterating over a single change would append its keys or its characters.
-    if not isinstance(changes, list):
-        raise TypeError(f"the changes of an entity have to be a list, not {type(changes).__name__}")
-    return [encode(change) for change in changes]
-
-
 def decode(data: bytes) -> Any:
     return _DECODER.decode(data.decode())
 
 
-def _refuse_constant(name: str) -> NoReturn:
+def refuse_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
 
 
 # With options, `json.dumps` and `json.loads` would create these anew for each change.
 _ENCODER = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
-_DECODER = json.JSONDecoder(parse_constant=_refuse_constant)
+_DECODER = json.JSONDecoder(parse_constant=refuse_constant)

@@ -14,7 +14,7 @@ from datetime import datetime
 from decimal import Decimal
 from enum import Enum
 from types import FunctionType, MemberDescriptorType, ModuleType
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
 
 T = TypeVar("T")
 
@@ -39,13 +39,14 @@ class Difference(NamedTuple):
     is_certain: bool = True
 
 
-def difference(value: object, other: object) -> Difference | None:
+def difference(value: object, other: object, *, by_fields: bool = False) -> Difference | None:
     """Finds what `other` has differently from `value`.
 
     A handwritten `__eq__` decides for its type. Everything else is compared part by part and with its type, because
-    `==` takes a `dict` for a `defaultdict`, and a number for a member of an `IntEnum`.
+    `==` takes a `dict` for a `defaultdict`, and a number for a member of an `IntEnum`. With `by_fields`, all
+    attributes of the application's classes count, whatever their `__eq__` does.
     """
-    comparison = _Comparison()
+    comparison = _Comparison(by_fields)
     return comparison.compare(value, other, "") or comparison.doubt
 
 
@@ -80,6 +81,40 @@ def is_immutable(value: object) -> bool:
     except TypeError:
         return False
     return True
+
+
+def has_declared_fields(cls: object) -> bool:
+    """Whether it is a dataclass or a pydantic model. It does not import pydantic."""
+    model = getattr(sys.modules.get("pydantic.main"), "BaseModel", ())
+    # In Python 3.10, `list[int]` is an instance of `type`, but `issubclass` refuses it.
+    if not isinstance(cls, type) or get_origin(cls) is not None:
+        return False
+    return dataclasses.is_dataclass(cls) or issubclass(cls, model)
+
+
+def classes_of_fields(cls: type) -> set[type]:
+    """Returns the classes in the annotations of a dataclass or a pydantic model, and in those of the nested ones."""
+    found: set[type] = set()
+    pending: list[Any] = [cls]
+    while pending:
+        annotation = pending.pop()
+        pending.extend(get_args(annotation))
+        part = get_origin(annotation) or annotation
+        if isinstance(part, type) and part not in found:
+            found.add(part)
+            pending.extend(_field_annotations(part) if has_declared_fields(part) else ())
+    return found - {cls}
+
+
+def _field_annotations(cls: Any) -> list[object]:
+    if not dataclasses.is_dataclass(cls):
+        return [field.annotation for field in cls.model_fields.values()]
+    try:
+        hints = get_type_hints(cls)
+    except (NameError, TypeError):
+        # An annotation names a class that is only imported for type checkers, or that is local to a function.
+        hints = {}
+    return [hints.get(field.name, field.type) for field in dataclasses.fields(cls)]
 
 
 def annotations_of(cls: type) -> dict[str, object]:
@@ -148,7 +183,8 @@ def _stable_text(value: object) -> str:
 
 
 class _Comparison:
-    def __init__(self) -> None:
+    def __init__(self, by_fields: bool) -> None:
+        self._by_fields = by_fields
         self.doubt: Difference | None = None
         """The first difference that is not certain."""
         self._compared: dict[tuple[int, int], tuple[object, object]] = {}
@@ -173,8 +209,11 @@ class _Comparison:
         if inspect.isroutine(value):
             is_same = _instructions(value) == _instructions(other)
             return None if is_same else Difference(path, "is another function")
-        if _has_own_equality(type(value)):
-            return self._compare_by_equality(value, other, path)
+        if _has_own_equality(type(value)) and not (self._by_fields and has_declared_fields(type(value))):
+            found = self._compare_by_equality(value, other, path)
+            if found is None and self._by_fields and not (_is_atom(value) or _is_in_standard_library(type(value))):
+                return self._compare_attributes(value, other, path)
+            return found
         if _is_atom(value):
             return Difference(path, "is another object")
         return self._compare_parts(value, other, path)
@@ -200,7 +239,7 @@ class _Comparison:
                 return self._note_doubt(path, loss) if loss else None
         except Exception as error:
             return self._note_doubt(path, f"raises {type(error).__name__} in `==`")
-        inner = None if _is_atom(value) else _Comparison()._compare_parts(value, other, path)
+        inner = None if _is_atom(value) else _Comparison(self._by_fields)._compare_parts(value, other, path)
         return inner or Difference(path, "has another value")
 
     def _compare_parts(self, value: Any, other: Any, path: str) -> Difference | None:
@@ -212,10 +251,10 @@ class _Comparison:
         return found
 
     def _compare_attributes(self, value: object, other: object, path: str) -> Difference | None:
-        attributes = _attributes(value)
-        others = _attributes(other)
+        attributes = _attributes(value, with_private=self._by_fields)
+        others = _attributes(other, with_private=self._by_fields)
         for name in {**attributes, **others}:
-            if name in _uncompared_fields(type(value)):
+            if name in _uncompared_fields(type(value)) and not self._by_fields:
                 continue
             default = _class_default(type(value), name) if (name in attributes) != (name in others) else _MISSING
             own = attributes.get(name, default)
@@ -334,11 +373,11 @@ def _parts(value: Any) -> Iterator[tuple[str, object]]:
     yield from _attributes(value).items()
 
 
-def _attributes(value: object) -> dict[str, object]:
+def _attributes(value: object, *, with_private: bool = False) -> dict[str, object]:
     attributes = {name: getattr(value, name) for name in _slots(type(value)) if hasattr(value, name)}
     attributes.update(getattr(value, "__dict__", {}))
     # Equal collections of a library may be built differently inside.
-    if _is_collection(value) and not isinstance(value, _BUILTIN_COLLECTIONS):
+    if _is_collection(value) and not isinstance(value, _BUILTIN_COLLECTIONS) and not with_private:
         return {name: attribute for name, attribute in attributes.items() if not name.startswith("_")}
     return {name: attribute for name, attribute in attributes.items() if name not in _BOOKKEEPING}
 
@@ -369,15 +408,15 @@ def _is_standard_module(name: str) -> bool:
     return name.partition(".")[0] in sys.stdlib_module_names
 
 
-def _per_class(function: Callable[[type], T]) -> Callable[[type], T]:
+def per_class(function: Callable[[type], T]) -> Callable[[type], T]:
     """Remembers the result for each class."""
     return functools.lru_cache(maxsize=1024)(function)
 
 
-_mutable_defaults_of_part = _per_class(mutable_defaults)
+_mutable_defaults_of_part = per_class(mutable_defaults)
 
 
-@_per_class
+@per_class
 def _is_collection_type(cls: type) -> bool:
     is_declared = issubclass(cls, Mapping | Set | Sequence) and not issubclass(cls, _SCALAR_SEQUENCES)
     return is_declared or _is_native_immutable_collection(cls)
@@ -389,7 +428,7 @@ def _is_native_immutable_collection(cls: type) -> bool:
     return has_items and _has_own_hash(cls) and _overrides(cls, "__eq__") and inspect.ismethoddescriptor(cls.__eq__)
 
 
-@_per_class
+@per_class
 def _has_own_equality(cls: type) -> bool:
     """Whether `__eq__` is written for this type. Generated ones and those of collections only compare the parts."""
     owner = next(base for base in cls.__mro__ if "__eq__" in vars(base))
@@ -402,20 +441,20 @@ def _has_own_equality(cls: type) -> bool:
     return not (is_declarative and code is not None and code.co_filename.startswith("<"))
 
 
-@_per_class
+@per_class
 def _uncompared_fields(cls: type) -> frozenset[str]:
     of_dataclass = dataclasses.fields(cls) if dataclasses.is_dataclass(cls) else ()
     of_attrs = getattr(cls, "__attrs_attrs__", ())
     return frozenset([it.name for it in of_dataclass if not it.compare] + [it.name for it in of_attrs if not it.eq])
 
 
-@_per_class
+@per_class
 def _slots(cls: type) -> tuple[str, ...]:
     members = (item for base in cls.__mro__ for item in vars(base).items())
     return tuple(name for name, member in members if isinstance(member, MemberDescriptorType) and name != "__dict__")
 
 
-@_per_class
+@per_class
 def _declared_fields(cls: type) -> frozenset[str]:
     """The names that a class declares or that its methods assign. An instance need not have all of them yet."""
     names = {*_slots(cls), *getattr(cls, "_fields", ())}

@@ -44,7 +44,7 @@ def client() -> Client:
 
 
 def entities(
-    type: type[E], partitions: int, *, capacity: int | None = None, snapshots: int | None = None
+    type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
 ) -> Entities[E]:
     """Returns this process's handle to the entities of one type. `Client.entities` describes the arguments.
 
@@ -52,7 +52,8 @@ def entities(
     """
     _refuse_test_transaction()
     handles = process.entities.get()
-    arguments: tuple[object, ...] = type, partitions, capacity, snapshots
+    # `True` equals the version 1.
+    arguments: tuple[object, ...] = type, partitions, capacity, snapshots, snapshots is True
     if arguments not in handles:
         handles.setdefault(arguments, client().entities(type, partitions, capacity=capacity, snapshots=snapshots))
     return handles[arguments]

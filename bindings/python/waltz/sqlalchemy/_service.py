@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from sqlalchemy import Engine
@@ -13,6 +13,7 @@ from sqlalchemy.orm import Session
 from .._clients.asynchronous import AsyncClient, connect_async
 from .._clients.blocking import Client, connect
 from .._clients.declarations import Declarations, H
+from .._clients.entities import AsyncEntities, E, Entities
 from .._clients.progress import RebuildProgress
 from .._clients.recurring import Every, Zone
 from .._clients.replay import OnProgress, replay, replay_arguments, replay_async
@@ -45,6 +46,7 @@ class _Service(Generic[C]):
         self._names = workers if workers is None or isinstance(workers, str) else list(workers)
         self._declarations = Declarations(["job", "session"], can_await=isinstance(engine, AsyncEngine))
         self._client: C | None = None
+        self._handles: dict[Hashable, Any] = {}
 
     def worker(self, name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
         """Declares the decorated function as a worker's handler, and returns it unchanged.
@@ -62,6 +64,15 @@ class _Service(Generic[C]):
             raise Closed("the Waltz service is not running: pass its `lifespan` to the application, or use `with`")
         return self._client
 
+    def _handle(
+        self, client: C, type: type[E], partitions: int, capacity: int | None, snapshots: bool | int | None
+    ) -> Any:
+        # `True` equals the version 1. The client is in the key, because a call may race with a restart.
+        key: tuple[object, ...] = client, type, partitions, capacity, snapshots, snapshots is True
+        return self._handles.get(key) or self._handles.setdefault(
+            key, client.entities(type, partitions, capacity=capacity, snapshots=snapshots)
+        )
+
     def _required_keys(self) -> KeyStore:
         if self.keys is None:
             raise ValueError("the vault needs a key store: create the service with `keys`")
@@ -77,6 +88,7 @@ class _Service(Generic[C]):
 
     def _finish(self) -> None:
         self._client = None
+        self._handles.clear()
         self._declarations.are_running = False
         if isinstance(self.keys, PooledKeyStore):
             self.keys.close()
@@ -117,6 +129,13 @@ class Service(_Service[Client]):
     def vault(self) -> Vault:
         """Decisions, handlers and `apply` may all use it."""
         return Vault(self.client, self._required_keys())
+
+    def entities(
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
+    ) -> Entities[E]:
+        """Like `Client.entities`, but returns the same handle for the same arguments while the service runs."""
+        handle: Entities[E] = self._handle(self.client, type, partitions, capacity, snapshots)
+        return handle
 
     def submit(
         self,
@@ -218,6 +237,13 @@ class AsyncService(_Service[AsyncClient]):
     def vault(self) -> AsyncVault:
         """Decisions, handlers and `apply` may all use it."""
         return AsyncVault(self.client, self._required_keys())
+
+    def entities(
+        self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
+    ) -> AsyncEntities[E]:
+        """Like `Client.entities`, but returns the same handle for the same arguments while the service runs."""
+        handle: AsyncEntities[E] = self._handle(self.client, type, partitions, capacity, snapshots)
+        return handle
 
     async def submit(
         self,

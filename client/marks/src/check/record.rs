@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use waltz_core_client::read_model::RESOLVED_ERASURE;
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::locks::{LockId, LockKind};
 use waltz_protocol::record::{RecordHead, RecordView};
@@ -115,7 +116,7 @@ impl Group {
     }
 
     pub(super) fn is_erasure(&self) -> bool {
-        self.has_event("waltz-erased")
+        self.has_event("waltz-erased") || self.has_event(RESOLVED_ERASURE)
     }
 
     pub(super) fn locks(&self) -> Vec<(LockKind, LockId)> {

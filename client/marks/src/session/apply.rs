@@ -112,7 +112,7 @@ impl<E> Session<E> {
         }
         let units =
             Units { partition, first, boundaries: Boundaries(&boundaries), selection: &selection };
-        selection.named = self.units_to_skip(units).await;
+        (selection.named, selection.with_skipped_change) = self.units_to_skip(units).await;
         let selection = &selection;
         let applied = self.apply_loaded(partition, first, count, selection, &boundaries).await;
         let is_refused = matches!(
@@ -358,7 +358,7 @@ impl<E> Session<E> {
         // Repairs, skips and events need it too: they must only be recorded in the transaction that has made the claim.
         let applied = batch.offsets.start..end;
         let has_records = !batch.selection.repairs.is_empty()
-            || batch.selection.has_named(&applied)
+            || batch.selection.skips_in(applied.clone()).next().is_some()
             || !passed.is_empty();
         if (self.guard.has_failed() || has_records || !self.check_with_finish())
             && let Some(failed) = self.check_transaction(layout, false).await?

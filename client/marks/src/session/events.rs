@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
 
+use waltz_core_client::read_model::RESOLVED_ERASURE;
 use waltz_core_client::{EventHash, Events, TrialReply, TrialRequest};
 use waltz_protocol::id::PartitionId;
 
@@ -129,7 +130,10 @@ impl<E> Session<E> {
                     Some(State::Applied)
                         if self.options().planted.has(MarksBug::PassNewerEvent) => {}
                     Some(State::Applied) if !events.is_retired(item) => {
-                        let newer = DeclarationError::NewerEvent(item.to_owned());
+                        let newer = match item {
+                            RESOLVED_ERASURE => DeclarationError::NewerErasures,
+                            _ => DeclarationError::NewerEvent(item.to_owned()),
+                        };
                         return Ok(Break((offset, newer.into())));
                     }
                     _ => unrecorded.0.push((offset, row)),

@@ -1,9 +1,11 @@
 //! Skips the transactions that an operator has named in [`SkipTransactions`](crate::SkipTransactions).
 //!
 //! The *unit* of a skip is an atomic group, a transaction that was appended alone, or an imported row. A unit is skipped
-//! if a value names exactly that unit in the followed log, and it has no record that a database must apply: an erasure, a
-//! repair, or the input of a read model of entities. Any other value is ignored with a warning. Whether `apply` would fail
-//! does not matter, so all databases with the same setting agree, whichever version of the application fills them.
+//! if a value names exactly that unit in the followed log, and it has no record that a database must apply: an erasure or a
+//! repair. A read model of entities can also skip a single change. Its client removes that change from the transaction, and
+//! this module only records the skip. Any other value is ignored with a warning.
+//!
+//! Whether `apply` would fail does not matter, so all databases with the same setting agree, whichever version of the application fills them.
 //!
 //! The database transaction that passes a unit also inserts a [row](super::hashed_rows) for it into the marks table. No
 //! skip depends on that row. It is the evidence for logs and comparisons, because instances may differ in their settings:
@@ -13,6 +15,7 @@
 
 use std::ops::Range;
 
+use waltz_core_client::Events;
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
 use super::hashed_rows::Lookup;
@@ -50,7 +53,7 @@ impl Units<'_> {
         let unit = self.around(offset);
         let first = self.id(unit.start);
         let last = self.id(unit.end - 1);
-        let value = SkipValue { partition: self.partition, first, last, log };
+        let value = SkipValue { partition: self.partition, first, last, log, change: None };
         (!self.selection.has_mandatory(&unit)).then_some(value)
     }
 }
@@ -77,21 +80,31 @@ impl<E> Session<E> {
             && !self.named_in(partition, start.count()..end.count()).is_empty()
     }
 
-    /// Returns the offsets of each unit that the batch has to skip.
-    pub(super) async fn units_to_skip(&mut self, units: Units<'_>) -> Vec<Range<usize>> {
+    /// Returns the offsets of each unit that the batch has to skip, and of each transaction with a skipped change.
+    pub(super) async fn units_to_skip(
+        &mut self,
+        units: Units<'_>,
+    ) -> (Vec<Range<usize>>, Vec<usize>) {
         let Units { partition, first, boundaries, .. } = units;
         let planted = self.options().planted;
         let ids = first.0..units.id(boundaries.length()).0;
+        let is_read_model = self.instance.events.as_ref().is_some_and(Events::is_of_read_model);
         let mut skipped = Vec::new();
+        let mut with_skipped_change = Vec::new();
         for value in self.instance.transactions_to_skip.beginning_in(partition, ids) {
             let offset = (value.first.0 - first.0) as usize;
             let is_followed = Some(value.log) == self.followed_log(partition)
                 || planted.has(MarksBug::SkipInAnyLog);
             let reason = match units.value(offset, value.log) {
                 _ if !is_followed => self.describe_other_log(value),
-                None => "a database has to apply erasures and repairs, and a read model of entities has to \
-                    apply every transaction"
-                    .to_owned(),
+                _ if value.change.is_some() && is_read_model => {
+                    with_skipped_change.push(offset);
+                    continue;
+                }
+                _ if value.change.is_some() => {
+                    "only a read model of entities can skip a single change".to_owned()
+                }
+                None => "a database has to apply erasures and repairs".to_owned(),
                 Some(fitting) if fitting == value => {
                     skipped.push(units.around(offset));
                     continue;
@@ -106,7 +119,7 @@ impl<E> Session<E> {
             };
             self.warn_of_ineffective(value, &reason).await;
         }
-        skipped
+        (skipped, with_skipped_change)
     }
 
     fn describe_other_log(&self, value: SkipValue) -> String {
@@ -128,8 +141,8 @@ impl<E> Session<E> {
         units: Units<'_>,
         applied: Range<usize>,
     ) -> Result<(), Setback<E>> {
-        for unit in units.selection.named.iter().filter(|unit| applied.contains(&unit.start)) {
-            let first = units.id(unit.start);
+        for offset in units.selection.skips_in(applied) {
+            let first = units.id(offset);
             let key = key_of_skip(units.partition, first);
             if let Lookup::Missing(row) = self.look_up(layout, &key, first).await? {
                 let mark = layout.encode(bigint(units.partition, first)?);
@@ -145,15 +158,21 @@ impl<E> Session<E> {
     pub(super) async fn report_skips(&mut self, partition: PartitionId, ids: Range<u64>) {
         let mut values = self.named_in(partition, ids);
         // The settings may have a value for a part of a group beside the one for all of it.
-        values.dedup_by_key(|value| value.first);
+        values.dedup_by_key(|value| (value.first, value.change));
         for value in values {
             if self.confirm_skip(value).await {
                 self.instance.known().skips.uncounted += 1;
-                self.warn(format!(
-                    "partition {partition}: the database has skipped transaction {} and any other members of its atomic \
-                     group, as its settings say. Later decisions ignore it, and a rebuild needs the same setting",
-                    value.first
-                ))
+                let id = value.first;
+                self.warn(match value.change {
+                    Some(index) => format!(
+                        "partition {partition}: the read model has skipped change {index} of transaction {id}, as its \
+                         settings say. The entity keeps that change, and a rebuild needs the same setting"
+                    ),
+                    None => format!(
+                        "partition {partition}: the database has skipped transaction {id} and any other members of its \
+                         atomic group, as its settings say. Later decisions ignore it, and a rebuild needs the same setting"
+                    ),
+                })
                 .await;
             }
         }

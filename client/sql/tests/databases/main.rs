@@ -1,5 +1,6 @@
 //! Tests the same promises on PostgreSQL, MariaDB and SQLite, each a real one.
 
+mod balances;
 mod checks;
 mod comparison;
 mod crash;
@@ -17,6 +18,7 @@ mod parallel;
 mod pgbouncer;
 mod proxy;
 mod read_model;
+mod read_model_failures;
 mod rolling;
 mod scripted;
 mod skips;

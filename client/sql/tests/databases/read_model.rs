@@ -4,9 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Pool};
-use waltz_client::errors::EntityError;
+use waltz_client::errors::{AppendError, DecideError, EntityError};
+use waltz_client::workers::{WorkerOptions, WorkerStart};
 use waltz_client::{
-    AppendRequest, CallbackError, Client, Entities, Entity, LockId, PartitionId, TransactionId,
+    AppendRequest, CallbackError, Client, Entities, Entity, LockId, LockKind, PartitionId,
+    TransactionId,
 };
 use waltz_sql::testing::Checks;
 use waltz_sql::{ApplyChange, Connection, ReadModel, SqlCallbacks, SqlDatabase};
@@ -60,6 +62,30 @@ impl<DB: SqlDatabase> ApplyChange<DB> for Entries {
     }
 }
 
+/// A second type, whose changes go into the same table.
+#[derive(Clone, Default)]
+struct Fees;
+
+impl Entity for Fees {
+    const KIND: &str = "fees";
+    type Change = i64;
+
+    fn apply(&mut self, _: &i64) {}
+}
+
+impl<DB: SqlDatabase> ApplyChange<DB> for Fees {
+    type Entity = Self;
+
+    async fn apply(
+        &self,
+        key: &str,
+        amount: &i64,
+        connection: &mut Connection<'_, DB>,
+    ) -> Result<(), CallbackError> {
+        Entries.apply(key, amount, connection).await
+    }
+}
+
 struct Service<DB: TestDatabase> {
     client: Client,
     accounts: Entities<Account>,
@@ -69,11 +95,15 @@ struct Service<DB: TestDatabase> {
 
 impl<DB: TestDatabase> Service<DB> {
     async fn start(node: &TestNode) -> Self {
+        Self::start_with(node, ReadModel::new(Entries)).await
+    }
+
+    async fn start_with(node: &TestNode, model: ReadModel<DB>) -> Self {
         let place = DB::place().await;
         let pool: Pool<DB> = DB::connect(&place).await;
         let table = "CREATE TABLE entries (account BIGINT, number BIGINT, amount BIGINT, PRIMARY KEY (account, number))";
         DB::execute(&pool, table).await;
-        let database = SqlCallbacks::new(pool, ReadModel::new(Entries));
+        let database = SqlCallbacks::new(pool, model);
         database.migrate().await.unwrap();
         let client = Client::connect(node.config(), database.clone()).await.unwrap();
         Self { accounts: client.entities(2), client, database, _place: place }
@@ -185,6 +215,27 @@ async fn a_change_in_the_wrong_partition_reaches_neither_the_entity_nor_the_read
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_read_model_follows_the_recorded_home_instead_of_its_own() {
+    #[derive(Clone, Default)]
+    struct Banked;
+    impl Entity for Banked {
+        const KIND: &str = "account";
+        const HOME: waltz_client::Home = waltz_client::Home::Constant("bank");
+        type Change = i64;
+        fn apply(&mut self, _: &i64) {}
+    }
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    let banked = service.client.entities::<Banked>(2);
+    let keys = (0..).map(|number: u32| number.to_string());
+    let mut moved = keys.filter(|key| banked.partition(key) != service.accounts.partition(key));
+    let key = moved.next().unwrap();
+    banked.decide(&key, |_| Ok::<_, Infallible>((vec![100], ()))).await.unwrap();
+    banked.wait_until_applied(&key, PATIENCE).await.unwrap();
+    assert_eq!(service.amounts().await, [100]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_change_without_a_key_blocks_its_entity_until_a_repair_names_it() {
     let node = TestNode::start(2);
     let service = OnSqlite::start(&node).await;
@@ -257,14 +308,77 @@ async fn waiting_for_a_first_change_without_a_key_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_tag_reaches_the_read_model_only_before_the_first_decision_in_its_partition() {
+    let node = TestNode::start(2);
+    let service = OnSqlite::start(&node).await;
+    let key_in = |partition| {
+        let mut keys = (1..).map(|number: u32| number.to_string());
+        keys.find(|key| service.accounts.partition(key) == partition).unwrap()
+    };
+    let keys = [0, 1].map(PartitionId).map(key_in);
+    for key in &keys {
+        let tag = format!("account={key}").parse().unwrap();
+        let tagged = || AppendRequest::new("500").event("audited").tag(LockKind::Append, &tag);
+        let book = || service.accounts.decide(key, |_| Ok::<_, Infallible>((vec![1], ())));
+        service.client.append(service.accounts.partition(key), tagged()).await.unwrap();
+        book().await.unwrap();
+        service.client.append(service.accounts.partition(key), tagged()).await.unwrap();
+        service.accounts.wait_until_applied(key, PATIENCE).await.unwrap();
+        book().await.unwrap();
+    }
+    for service in [&service, &OnSqlite::start(&node).await] {
+        for key in &keys {
+            assert_eq!(service.accounts.read(key, |it| it.0.clone()).await.unwrap(), [500, 1, 1]);
+            service.accounts.wait_until_applied(key, PATIENCE).await.unwrap();
+        }
+        assert_eq!(service.amounts().await, [500, 1, 1, 500, 1, 1]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_decision_on_several_types_reaches_the_read_model_once_also_from_a_job() {
+    let node = TestNode::start(2);
+    let start = || OnSqlite::start_with(&node, ReadModel::new(Entries).and(Fees));
+    let service = start().await;
+    let Service { client, accounts, .. } = &service;
+    let fees = client.entities::<Fees>(2);
+    // Both entities have the same key, so only the type tells their changes apart.
+    let charge = async |accounts: &Entities<Account>, fee: i16| {
+        let charged = client.decide((accounts.entity("7"), fees.entity("7")), move |_| {
+            Ok::<_, Infallible>(((vec![-fee], vec![fee.into()]), ()))
+        });
+        charged.await.unwrap();
+    };
+    tokio::join!(biased; charge(accounts, 1), charge(accounts, 2));
+
+    let options = WorkerOptions::new("w").event("due").start(WorkerStart::Beginning);
+    let worker = client.worker(options).await.unwrap();
+    client.append(accounts.partition("7"), AppendRequest::new("").event("due")).await.unwrap();
+    let job = worker.next().await.unwrap();
+    charge(&accounts.within(&job), 3).await;
+    job.complete(None).await.unwrap();
+
+    for service in [&service, &start().await] {
+        assert_eq!(service.accounts.read("7", |it| it.0.clone()).await.unwrap(), [-1, -2, -3]);
+        service.accounts.wait_until_applied("7", PATIENCE).await.unwrap();
+        assert_eq!(service.amounts().await, [-1, 1, -2, 2, -3, 3]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_entities_follow_their_clients_partitions_and_close_with_it() {
     let node = TestNode::start(2);
     let service = OnSqlite::start(&node).await;
     service.book(100).await;
     service.client.set_partitions(waltz_client::Partitions::none()).await.unwrap();
-    let unmounted =
-        service.accounts.with_timeout(Duration::from_millis(200)).read("7", |_| ()).await;
-    assert!(matches!(unmounted, Err(EntityError::TimedOut(_))), "{unmounted:?}");
+    // The feed may end a moment later. Until then a decision still runs, and its append is refused.
+    let impatient = service.accounts.with_timeout(Duration::from_millis(200));
+    let DecideError::Failed(error) =
+        impatient.decide("7", |_| Ok::<_, Infallible>((vec![1], ()))).await.unwrap_err();
+    assert!(
+        matches!(error, EntityError::TimedOut(_) | EntityError::Append(AppendError::NotMounted(_))),
+        "{error:?}"
+    );
     service.client.set_partitions(waltz_client::Partitions::All).await.unwrap();
     service.assert_both_have(&[100]).await;
     service.client.clone().close().await;

@@ -127,6 +127,12 @@ impl CallPermits {
         }
     }
 
+    /// The limit on pending calls.
+    #[cfg(feature = "json")]
+    pub(crate) fn most_calls(&self) -> usize {
+        self.most.calls
+    }
+
     /// The limit on the bytes of all pending calls, and so of any one.
     pub(crate) fn most_bytes(&self) -> usize {
         self.most.bytes

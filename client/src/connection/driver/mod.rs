@@ -93,6 +93,7 @@ pub(crate) fn start<R: Runtime>(
     };
     let (sender, events) = mpsc::unbounded_channel();
     let kinds = handles.shared.read_model_kinds.get_or_init(|| callbacks.read_model_kinds());
+    handles.shared.changes_to_skip.get_or_init(|| callbacks.changes_to_skip());
     let interval = if kinds.is_empty() { Duration::ZERO } else { READ_MODEL_INTERVAL };
     let machine = machine.with_batch_interval(interval);
     callbacks.events().into_iter().for_each(|events| _ = handles.shared.events.set(events));

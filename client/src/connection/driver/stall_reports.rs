@@ -68,7 +68,7 @@ impl StallReporter {
         let next = shared.marks.of(partition).map(Mark::next);
         let (transaction, cause, error) = match (obstacle, shared.standstills.get(partition)) {
             (Some(Obstacle::Ended(failure)), _) => (next, StallCause::Ended, failure.to_string()),
-            (Some(_), Some(Stall { id, why, remedy })) => {
+            (Some(_), Some(Stall { id, why, remedy, .. })) => {
                 let (cause, error) = match why {
                     NotApplied::Failed(error) => (StallCause::Failing, error),
                     NotApplied::LeftToNewer(error) => (StallCause::Outdated, error),

@@ -3,6 +3,7 @@
 use std::any::TypeId;
 use std::pin::Pin;
 
+use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, FeedStart, Fingerprint, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::record::Run;
@@ -58,6 +59,10 @@ pub(crate) trait AnyCallbacks: Send + Sync {
     }
 
     fn read_model_kinds(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
         Vec::new()
     }
 
@@ -169,6 +174,10 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
 
     fn read_model_kinds(&self) -> Vec<String> {
         ClientCallbacks::read_model_kinds(self)
+    }
+
+    fn changes_to_skip(&self) -> Vec<SkippedChange> {
+        ClientCallbacks::changes_to_skip(self)
     }
 
     fn is_observing(&self, partition: PartitionId) -> bool {

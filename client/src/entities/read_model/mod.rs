@@ -13,21 +13,28 @@
 //! records the repair in the marks table, and a read model can pass the repair itself only if that record exists.
 //! Otherwise it has applied the original, and stops.
 //!
-//! `unnamed.rs` keeps the read model from missing a change that another program has appended without its key.
+//! `unnamed.rs` keeps the read model from missing a change that another program has appended without its key. `stalls.rs`
+//! has the remedies for a change that the read model refuses. Erasures pass through in their place among the changes.
 
 mod resolved;
 mod resolver;
+mod stalls;
 mod unnamed;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub use resolved::{ChangeRun, changes_of_resolved, repairs_of_resolved};
+pub use resolved::{
+    ChangeRun, ReadModelStep, ResolvedChange, repairs_of_resolved, steps_of_resolved,
+};
 use resolver::Resolver;
+pub(super) use stalls::needs_repair;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
 
-use super::format::{Layout, REPAIR};
+use super::format::REPAIR;
+use super::layout::{FIRST, RecordedLayout};
+use super::registration::read_rule;
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
 use crate::values::error::{CallbackError, FeedError};
@@ -56,9 +63,12 @@ impl Client {
         let after = Mark::before(first.id());
         let resolvers = self.shared.extensions.get::<Resolvers>();
         let kept = resolvers.lock().remove(&partition);
-        let mut resolver = kept
-            .and_then(|resolver| resolver.resume(log, after))
-            .unwrap_or_else(|| Resolver::new(self.shared.read_model_kinds().to_vec(), log, after));
+        let mut resolver =
+            kept.and_then(|resolver| resolver.resume(log, after)).unwrap_or_else(|| {
+                let skips = self.shared.changes_to_skip.get().map_or(&[][..], Vec::as_slice);
+                let kinds = self.shared.read_model_kinds().to_vec();
+                Resolver::new(kinds, log, after).skipping(partition, skips).planted(self.planted)
+            });
         let resolved = self.resolve_with(&mut resolver, batch).await;
         resolvers.lock().insert(partition, resolver);
         resolved
@@ -80,13 +90,15 @@ impl Client {
         }
         for kind in resolver.missing_layouts(batch) {
             let newest = HistoryOptions::new().newest_first().limit(1);
-            let found = self.retained_history(PartitionId(0), &Layout::query(&kind), newest).await;
-            let found = found.map_err(unsearchable)?.transactions;
-            if let Some(Layout { partitions: partitions @ 1.., .. }) =
-                found.first().and_then(Layout::read)
-            {
-                resolver.learn_layout(kind, partitions);
+            let found = self.retained_history(FIRST, &RecordedLayout::query(&kind), newest).await;
+            if let Some(record) = found.map_err(unsearchable)?.transactions.first() {
+                resolver.learn_layout(kind, RecordedLayout::read(record)?);
             }
+        }
+        for kind in resolver.missing_rules(batch) {
+            let rule =
+                read_rule(self, partition, &kind, options.clone()).await.map_err(unsearchable)?;
+            resolver.learn_rule(kind, rule);
         }
         if !self.planted.has(ClientBug::ReadModelMissesUnnamedChange) {
             resolver.unnamed.begin(batch);
@@ -97,6 +109,7 @@ impl Client {
                 self.retained_history(partition, &query, page).await.map_err(unsearchable)?;
             resolver.unnamed.learn(&page.transactions, page.mark, page.newest);
         }
+        let stall = self.shared.standstills.failure(partition).map(|(id, _)| id);
         let mut resolved = Vec::with_capacity(batch.len());
         for transaction in batch {
             let loaded = match resolver.needs_data(transaction) {
@@ -109,7 +122,7 @@ impl Client {
                 }
                 None => Vec::new(),
             };
-            resolved.push(resolver.resolve(loaded, &earlier)?);
+            resolved.push(resolver.resolve(loaded, &earlier, stalls::is_suspect(loaded, stall))?);
         }
         Ok(resolved)
     }

@@ -4,15 +4,20 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use waltz_protocol::id::{CreationId, Mark, TransactionId};
+use waltz_core_client::read_model::SkippedChange;
+use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::record::RecordError;
 
-use super::resolved::{self, EntityChanges};
+use super::resolved::{EntityChanges, Place, Resolved, StoredChange};
 use super::unnamed::UnnamedLocks;
-use crate::entities::format::{self, Entry, Name, REPAIR};
+use crate::entities::format::{self, Entry, Mention, Name, REPAIR, Rule};
+use crate::entities::layout::RecordedLayout;
+use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
+
+pub(super) const ERASURE: &str = "waltz-erased";
 
 /// A repair of one entity whose kind the read model has.
 #[derive(Debug)]
@@ -28,8 +33,10 @@ struct Repair {
 #[derive(Debug)]
 pub(super) struct Resolver {
     kinds: Vec<String>,
-    /// The number of partitions of each kind whose layout record was found.
-    layouts: BTreeMap<String, u32>,
+    /// The layout of each kind whose record was found.
+    layouts: BTreeMap<String, RecordedLayout>,
+    /// The rule of each kind whose changes are known to be declared.
+    rules: BTreeMap<String, Rule>,
     log: Option<CreationId>,
     /// The transactions up to this mark can no longer be resolved.
     passed: Mark,
@@ -37,6 +44,9 @@ pub(super) struct Resolver {
     searched: Mark,
     /// By the transaction that they replace, oldest first.
     repairs: BTreeMap<TransactionId, Vec<Repair>>,
+    /// The changes that an operator leaves out.
+    skips: Vec<Place>,
+    planted: Planted,
     pub(super) unnamed: UnnamedLocks,
 }
 
@@ -47,11 +57,24 @@ impl Resolver {
             unnamed: UnnamedLocks::new(kinds.clone()),
             kinds,
             layouts: BTreeMap::new(),
+            rules: BTreeMap::new(),
             log,
             passed: after,
             searched: after,
             repairs: BTreeMap::new(),
+            skips: Vec::new(),
+            planted: Planted::NONE,
         }
+    }
+
+    /// Leaves out those of the changes that are in this resolver's partition and log.
+    pub(super) fn skipping(self, partition: PartitionId, changes: &[SkippedChange]) -> Self {
+        let own = changes.iter().filter(|it| it.partition == partition && Some(it.log) == self.log);
+        Self { skips: own.map(|it| Place { id: it.id, index: it.index }).collect(), ..self }
+    }
+
+    pub(super) fn planted(self, planted: Planted) -> Self {
+        Self { planted, ..self }
     }
 
     /// Moves on to the transactions after a mark. Returns `None` if the feed has gone back or follows another log.
@@ -99,15 +122,37 @@ impl Resolver {
             .collect()
     }
 
-    pub(super) fn learn_layout(&mut self, kind: String, partitions: u32) {
-        self.layouts.insert(kind, partitions);
+    pub(super) fn learn_layout(&mut self, kind: String, layout: RecordedLayout) {
+        self.layouts.insert(kind, layout);
+    }
+
+    /// Returns the kinds whose rule may matter for a batch, and may have begun since it was last read.
+    pub(super) fn missing_rules(&self, batch: &[Transaction]) -> Vec<String> {
+        let may_matter = |kind: &str| {
+            batch.iter().any(|one| {
+                one.event() == Some(REPAIR)
+                    || self.repairs.contains_key(&one.id())
+                    || format::tagged_keys(kind, one).next().is_some()
+                    || !format::changed_keys(kind, one).is_empty()
+            })
+        };
+        self.kinds
+            .iter()
+            .filter(|kind| !self.rules.contains_key(*kind) && may_matter(kind))
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn learn_rule(&mut self, kind: String, rule: Rule) {
+        self.rules.extend(rule.declared_after.map(|_| (kind, rule)));
     }
 
     /// Whether [`Self::resolve`] reads the transaction's data.
     pub(super) fn needs_data(&self, transaction: &Transaction) -> bool {
         let is_named = |kind: &String| !format::named_keys(kind, transaction).is_empty();
         !transaction.has_data()
-            && (self.kinds.iter().any(is_named)
+            && (transaction.event() == Some(ERASURE)
+                || self.kinds.iter().any(is_named)
                 || !self.unnamed.entities_of(transaction).is_empty())
     }
 
@@ -117,11 +162,12 @@ impl Resolver {
     }
 
     /// Rewrites a transaction for the read model. For a repair, `earlier` has the replaced transaction and the repairs
-    /// after it, or nothing if they are unknown.
+    /// after it, or nothing if they are unknown. The changes of a transaction that `is_suspect` are applied one at a time.
     pub(super) fn resolve(
         &self,
         transaction: &Transaction,
         earlier: &[Transaction],
+        is_suspect: bool,
     ) -> Result<Transaction, RecordError> {
         let id = transaction.id();
         assert!(!self.passed.includes(id), "the repairs of transaction {id} are forgotten");
@@ -135,10 +181,22 @@ impl Resolver {
             repair_ids.push(id);
         }
         repair_ids.dedup();
-        let changes = self
+        let mut entities = self
             .require_keys(transaction, replacements)
             .and_then(|()| self.changes(transaction, replacements));
-        resolved::rewrite(transaction, changes, &repair_ids)
+        for entity in entities.iter_mut().flatten() {
+            entity.changes.retain(|change| !self.is_skipped(change.place));
+        }
+        let is_erasure = transaction.event() == Some(ERASURE)
+            && !self.planted.has(ClientBug::ReadModelDropsErasures);
+        Resolved { entities, repairs: repair_ids, is_erasure, is_suspect }.rewrite(transaction)
+    }
+
+    fn is_skipped(&self, place: Place) -> bool {
+        match self.planted.has(ClientBug::ReadModelSkipsOtherChanges) {
+            true => self.skips.iter().any(|skip| skip.id == place.id),
+            false => self.skips.contains(&place),
+        }
     }
 
     /// Fails if a transaction changes an entity without naming its key, unless that change is repaired.
@@ -161,16 +219,22 @@ impl Resolver {
 
     /// Returns the changes of each entity in a transaction, or why they can't be told.
     fn changes<'a>(
-        &self,
+        &'a self,
         transaction: &'a Transaction,
         replacements: &'a [Repair],
     ) -> Result<Vec<EntityChanges<'a>>, String> {
         let mut all = Vec::new();
         for (kind, kind_name) in self.kinds.iter().enumerate() {
-            let partitions = self.layouts.get(kind_name).copied();
-            if partitions.is_some_and(|partitions| transaction.partition().0 >= partitions) {
+            let layout = self.layouts.get(kind_name);
+            if layout.is_some_and(|layout| transaction.partition().0 >= layout.partitions) {
                 continue;
             }
+            // A recorded home counts instead of the program's, which may have been changed by mistake.
+            let partitions = layout.filter(|it| it.home.is_none()).map(|it| it.partitions);
+            let is_at_home = |key: &str| {
+                let recorded = layout.and_then(|layout| layout.partition_of(key));
+                recorded.is_none_or(|partition| partition == transaction.partition())
+            };
             if format::lacks_keys(kind_name, transaction)
                 && format::named_keys(kind_name, transaction).is_empty()
                 && !replacements.iter().any(|repair| repair.kind == kind)
@@ -182,22 +246,39 @@ impl Resolver {
                 let lock = Name { kind: kind_name, key: &repair.key }.lock();
                 repair.kind == kind && transaction.matches(&Query::new().lock(lock))
             };
-            let repaired: BTreeMap<_, _> = replacements
-                .iter()
-                .filter(is_own)
-                .map(|it| (it.key.as_str(), &it.changes))
-                .collect();
+            let repaired: BTreeMap<_, _> =
+                replacements.iter().filter(is_own).map(|it| (it.key.as_str(), it)).collect();
+            let rule = self.rules.get(kind_name).copied().unwrap_or_default();
+            let id = transaction.id();
+            let is_strict = rule.is_strict(id);
             for key in format::named_keys(kind_name, transaction) {
-                if !repaired.contains_key(key) {
-                    let changes = original_changes(Name { kind: kind_name, key }, transaction)?;
-                    all.push(EntityChanges { kind, partitions, key, changes });
+                let name = Name { kind: kind_name, key };
+                if is_at_home(key)
+                    && !repaired.contains_key(key)
+                    && rule.mention(name, transaction) != Some(Mention::Tag)
+                {
+                    let stored = |(index, json)| StoredChange {
+                        position: index,
+                        place: Place { id, index },
+                        json,
+                    };
+                    let changes =
+                        original_changes(name, transaction)?.into_iter().map(stored).collect();
+                    all.push(EntityChanges { kind, name, partitions, is_strict, changes });
                 }
             }
-            for (key, replacement) in repaired {
-                let original = original_changes(Name { kind: kind_name, key }, transaction);
+            for (key, repair) in repaired.into_iter().filter(|(key, _)| is_at_home(key)) {
+                let name = Name { kind: kind_name, key };
+                let original = original_changes(name, transaction);
                 let position = original.ok().and_then(|it| Some(it.first()?.0)).unwrap_or(0);
-                let changes = replacement.iter().map(|change| (position, change.clone())).collect();
-                all.push(EntityChanges { kind, partitions, key, changes });
+                // The first record of a repair is its note.
+                let stored = |(index, json): (usize, &Bytes)| StoredChange {
+                    position,
+                    place: Place { id: repair.id, index },
+                    json: json.clone(),
+                };
+                let changes = (1..).zip(&repair.changes).map(stored).collect();
+                all.push(EntityChanges { kind, name, partitions, is_strict, changes });
             }
         }
         Ok(all)
@@ -211,8 +292,8 @@ impl Resolver {
             between.iter().flat_map(|one| self.repairs_in(one)).collect();
         replacements.retain(|other| other.replaced == repair.replaced);
         let Ok(applied) = self.changes(original, &replacements) else { return true };
-        let own = applied.iter().filter(|it| it.kind == repair.kind && it.key == repair.key);
-        !own.flat_map(|it| &it.changes).map(|(_, change)| change).eq(&repair.changes)
+        let own = applied.iter().filter(|it| it.kind == repair.kind && it.name.key == repair.key);
+        !own.flat_map(|it| &it.changes).map(|change| &change.json).eq(&repair.changes)
     }
 
     fn repairs_in(&self, transaction: &Transaction) -> Vec<Repair> {
@@ -240,16 +321,15 @@ fn original_changes(
 ) -> Result<Vec<(usize, Bytes)>, String> {
     Ok(match name.entry(transaction, Planted::NONE)? {
         Entry::Changes(changes) => changes,
-        Entry::Claim | Entry::Repair(..) => Vec::new(),
+        Entry::Claim(_) | Entry::Repair(..) => Vec::new(),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use waltz_protocol::id::PartitionId;
     use waltz_protocol::locks::{LockKind, PartitionLocalLock};
 
-    use super::super::{ChangeRun, changes_of_resolved, repairs_of_resolved};
+    use super::super::{ReadModelStep, repairs_of_resolved, steps_of_resolved};
     use super::*;
     use crate::values::batch::Batch;
     use crate::values::context::AppendRequest;
@@ -281,26 +361,56 @@ mod tests {
 
     /// Describes what the read model gets from each transaction, if it knows the log's first `known` transactions.
     fn resolve(log: &[Transaction], known: usize) -> Vec<String> {
-        let mut resolver = Resolver::new(vec!["account".to_owned()], None, Mark::NONE);
+        resolve_skipping(log, known, &[])
+    }
+
+    /// Each skip has a log id, a transaction and an index. The resolver follows log 1.
+    fn resolve_skipping(
+        log: &[Transaction],
+        known: usize,
+        skips: &[(u64, u64, usize)],
+    ) -> Vec<String> {
+        let partition = PartitionId(0);
+        let skips = Vec::from_iter(skips.iter().map(|&(log, id, index)| SkippedChange {
+            partition,
+            id: TransactionId(id),
+            index,
+            log: CreationId(log),
+        }));
+        let mut resolver =
+            Resolver::new(vec!["account".to_owned()], Some(CreationId(1)), Mark::NONE)
+                .skipping(partition, &skips);
         resolver.learn(&log[..known], Mark::before(TransactionId(known as u64)));
         let describe = |(index, transaction)| {
-            let resolved = resolver.resolve(transaction, &log[..index]).unwrap();
-            let runs = match changes_of_resolved([(
-                PartitionId(0),
-                resolved.event(),
-                resolved.data_at_hand(),
-            )]) {
-                Ok(runs) => runs,
-                Err(_) => return "unreadable".to_owned(),
-            };
-            let changes = runs.into_iter().flat_map(|ChangeRun { changes, .. }| changes);
-            let changes =
-                changes.map(|(key, data)| format!("{key}={}", str::from_utf8(&data).unwrap()));
+            let resolved = resolver.resolve(transaction, &log[..index], false).unwrap();
+            let content = (partition, resolved.event(), resolved.data_at_hand());
+            let Ok(steps) = steps_of_resolved([content]) else { return "unreadable".to_owned() };
+            let steps = steps.into_iter().flat_map(|step| match step {
+                ReadModelStep::Erasure(person) => vec![format!("erase:{person}")],
+                ReadModelStep::Changes(run) => Vec::from_iter(
+                    run.changes
+                        .iter()
+                        .map(|it| format!("{}={}", it.key, str::from_utf8(&it.json).unwrap())),
+                ),
+            });
             let repairs = repairs_of_resolved([resolved.event()]);
             let repairs = repairs.iter().map(|(_, id)| format!("repair:{}", id.0));
-            changes.chain(repairs).collect::<Vec<_>>().join(" ")
+            steps.chain(repairs).collect::<Vec<_>>().join(" ")
         };
         log.iter().enumerate().map(describe).collect()
+    }
+
+    #[test]
+    fn an_erasure_keeps_its_place_among_the_changes() {
+        let log = log_of([transfer(), AppendRequest::new("ada").event(ERASURE), transfer()]);
+        assert_eq!(resolve(&log, 3), ["b=5 a=-5 b=1", "erase:ada", "b=5 a=-5 b=1"]);
+    }
+
+    #[test]
+    fn a_skip_leaves_out_one_change_of_its_own_log_and_not_its_replacements() {
+        let log = log_of([transfer(), repair(&["-3", "-4"])]);
+        assert_eq!(resolve_skipping(&log, 1, &[(1, 0, 1), (2, 0, 0)])[0], "b=5 b=1");
+        assert_eq!(resolve_skipping(&log, 2, &[(1, 0, 1), (1, 1, 2)])[0], "b=5 a=-3 b=1 repair:1");
     }
 
     #[test]
@@ -331,7 +441,7 @@ mod tests {
         let log = log_of([
             format::changing("show", &["a".to_owned()], Batch::new().push(0, "1").clone()),
             show.repairing(TransactionId(0), &[], ""),
-            format::claiming("account", &["a".to_owned()]),
+            format::claiming([A.exact_lock()], std::time::Duration::ZERO),
             AppendRequest::new("?").append_lock(PartitionLocalLock::keyed("order", "a")),
             tagged.clone().label(format::CHANGES, "none"),
             tagged,

@@ -148,7 +148,10 @@ mod tests {
 
     #[test]
     fn decisions_and_claims_of_any_kind_need_no_search() {
-        let claim = committed(format::claiming("account", &["a".to_owned()]));
+        let claim = committed(format::claiming(
+            [Name { kind: "account", key: "a" }.exact_lock()],
+            std::time::Duration::ZERO,
+        ));
         let batch = [decision("account", "a"), decision("show", "a"), claim];
         assert_eq!(search(&mut of_accounts(), &batch, &batch), (0, Vec::new()));
     }

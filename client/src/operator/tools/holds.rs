@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use waltz_protocol::cluster::ENTITY_HOLD;
 use waltz_workers::queue::format::PROGRESS;
 
-use crate::entities::format::{LAYOUT, Layout};
+use crate::entities::format::LAYOUT;
+use crate::entities::layout::RecordedLayout;
 use crate::erasure::{self, ERASED_EVENT};
 use crate::errors::FeedError;
 use crate::operator::LogId;
@@ -65,7 +66,7 @@ async fn partitions_with_entities(
 ) -> Result<u32, FeedError> {
     let query = Query::new().event(LAYOUT);
     let layouts = client.retained_history(first, &query, options).await?.transactions;
-    Ok(layouts.iter().filter_map(Layout::read).map(|layout| layout.partitions).max().unwrap_or(0))
+    Ok(layouts.iter().filter_map(RecordedLayout::partitions_in).max().unwrap_or(0))
 }
 
 /// The workers that have state, timers or messages in a partition. Their holds have kept those from being trimmed.

@@ -133,6 +133,15 @@ impl Client {
         self.history_with(partition, query, HistoryOptions::new()).await
     }
 
+    /// Returns a mark that includes everything committed before the call, of the log that the client's marks belong to.
+    #[cfg(feature = "json")]
+    pub(crate) async fn searched_end(&self, partition: PartitionId) -> Result<Mark, FeedError> {
+        Ok(self
+            .history_with(partition, &Query::new(), HistoryOptions::new().limit(0))
+            .await?
+            .newest)
+    }
+
     /// Like [`Self::history`], with options for the range, the order and a limit.
     ///
     /// # Errors

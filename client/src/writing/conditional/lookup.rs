@@ -5,6 +5,7 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::query::Query;
 
+use super::shared_search::shared_matches;
 use crate::connection::channel::call::fetch;
 use crate::connection::client::Client;
 use crate::reading::feed::FeedOptions;
@@ -77,21 +78,11 @@ impl Lookup<'_> {
         }
         // The skipped range counts too, or every request would scan all that a short window retains.
         let uses_index = upto.count().saturating_sub(after.count()) > WORTH_AN_INDEX;
-        let mut from = after.max(client.skipped_names(partition));
-        loop {
-            match self.search_all(from, upto.max(from), may_exceed, uses_index).await {
-                Err(error @ FeedError::Trimmed { start, .. }) => {
-                    if start <= from || !Box::pin(client.may_skip_names(partition, start)).await? {
-                        return Err(error);
-                    }
-                    from = start;
-                }
-                found => {
-                    let may_conflict = from > after && !self.conflicts.is_empty();
-                    return Ok(Found { may_conflict, ..found? });
-                }
-            }
-        }
+        let search = |from: Mark| async move {
+            let found = self.search_all(from, upto.max(from), may_exceed, uses_index).await?;
+            Ok(Found { may_conflict: from > after && !self.conflicts.is_empty(), ..found })
+        };
+        client.search_unexpired(partition, after, search).await
     }
 
     /// Searches for a named request, and fails if any part of the range is missing.
@@ -119,7 +110,21 @@ impl Lookup<'_> {
         self.by_feed(after, upto).await
     }
 
+    /// Returns the end of the log, if a search that is shared with other lookups finds nothing for this one.
+    async fn clear_upto(&self, after: Mark) -> Option<Mark> {
+        let query = self.name.iter().chain(&self.conflicts).cloned().reduce(Query::or)?;
+        let matches = shared_matches(self.client, self.partition, after, query).await?;
+        let mut found = Found::default();
+        matches.transactions.iter().for_each(|one| self.inspect(one, &mut found));
+        (found.request.is_none() && found.conflict.is_none()).then_some(matches.newest)
+    }
+
     async fn by_index(&self, after: Mark, mut upto: Option<Mark>) -> Result<Found, FeedError> {
+        if let Some(end) = self.clear_upto(after).await
+            && upto.is_none_or(|upto| upto <= end)
+        {
+            return Ok(Found { upto: upto.unwrap_or(end), ..Found::default() });
+        }
         let mut found = Found::default();
         let partition = self.partition;
         for query in self.name.iter().chain(&self.conflicts) {

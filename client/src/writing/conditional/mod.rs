@@ -5,6 +5,9 @@
 //! mark may be older than the window, or the id may be that of another key. If nothing matches, it sends the record
 //! again with the mark up to which it has searched.
 //!
+//! A client remembers where the server's window began when it last refused a mark, and searches before it sends a record
+//! with an older one. Concurrent appends share their searches (`shared_search.rs`).
+//!
 //! A plain append keeps its place among the client's appends, so the state machine decides when it is searched. Only
 //! the search itself is here.
 //!
@@ -20,8 +23,13 @@
 //! search leaves out trimmed transactions whose names have expired (`window.rs`).
 
 mod lookup;
+mod shared_search;
 pub(crate) mod window;
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::join_all;
 use waltz_core_client::{Conflict, Draft, Searched};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
@@ -35,11 +43,14 @@ use crate::values::context::{AppendRequest, EmptyCondition};
 use crate::values::error::{AppendError, FeedError, OnceError, RefusedAppend};
 use crate::values::planted::ClientBug;
 use crate::values::request_name::RequestName;
+use crate::writing::submission::Append;
 
 /// How often an append is sent again with a newer mark, if the log grows faster than it is searched.
 const NEWER_MARKS: usize = 8;
 /// This keeps a query below its size limit.
 const LOCKS_PER_SEARCH: usize = 1024;
+/// How many of the appends that run together search at once. Without an index, each needs a connection of its own.
+const SEARCHES_AT_ONCE: usize = 64;
 const TOO_FAST: &str = "its mark is older than the server's lock window, and the log grows faster than it can be searched; append it again";
 
 /// The result of [`Client::append_once`].
@@ -70,7 +81,7 @@ impl Client {
         after: Mark,
     ) -> Result<TransactionId, AppendError> {
         let append = ConditionalAppend::new(self, partition, request.at(after), None, Some(query))?;
-        match append.settle(append.send().await).await {
+        match append.run().await {
             Ok(appended) => Ok(appended.id),
             Err(OnceError::Append(error)) => Err(error),
             Err(OnceError::Search(_)) => unreachable!("only a named request fails for its search"),
@@ -101,9 +112,7 @@ impl Client {
         name: RequestName,
         unless: Option<&Query>,
     ) -> Result<AppendedOnce, OnceError> {
-        let mut append = ConditionalAppend::new(self, partition, request, Some(name), unless)?;
-        append.look_back().await?;
-        append.settle(append.send().await).await
+        ConditionalAppend::new(self, partition, request, Some(name), unless)?.run().await
     }
 
     /// Returns the transaction of a named request, or the last one of its group, if it was committed before this call.
@@ -138,6 +147,29 @@ impl Client {
             }
         }
         Ok(None)
+    }
+
+    /// Finds the committed attempts of several requests in the server's index, up to the end of the log.
+    #[cfg(feature = "json")]
+    pub(crate) async fn earlier_attempts(
+        &self,
+        partition: PartitionId,
+        names: &[PartitionLocalLock],
+    ) -> Result<crate::reading::search::History, OnceError> {
+        self.require_lasting_names(partition).await?;
+        let query = names
+            .iter()
+            .map(|name| Query::new().lock(*name))
+            .reduce(Query::or)
+            .expect("there is a name");
+        let search = |from| {
+            self.history_with(
+                partition,
+                &query,
+                crate::reading::history::HistoryOptions::new().after(from),
+            )
+        };
+        self.search_unexpired(partition, Mark::NONE, search).await.map_err(OnceError::Search)
     }
 
     /// Returns whether a transaction between two marks has changed a lock that the draft checks, or matches `unless`.
@@ -192,7 +224,26 @@ fn conflict_queries(
     locks.chunks(LOCKS_PER_SEARCH).filter_map(any_of).chain(unless.cloned()).collect()
 }
 
-/// The steps of one append. They are separate so that several appends can be sent together, in order.
+async fn search_in_turns(searches: Vec<impl Future<Output = ()>>) {
+    let mut searches = searches.into_iter();
+    while searches.len() > 0 {
+        join_all(searches.by_ref().take(SEARCHES_AT_ONCE)).await;
+    }
+}
+
+/// Each partition's newest inexact conflict. The server's lock window probably does not reach further back.
+#[derive(Default)]
+struct WindowStarts(Mutex<BTreeMap<PartitionId, Mark>>);
+
+impl WindowStarts {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<PartitionId, Mark>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+type Outcome = Result<AppendedOnce, OnceError>;
+
+/// One append, which may have a request name and a condition. Several can be sent together, in order.
 #[derive(Debug)]
 pub struct ConditionalAppend<'a> {
     lookup: Lookup<'a>,
@@ -201,8 +252,8 @@ pub struct ConditionalAppend<'a> {
     /// Whether conflicts are confirmed here, and not by the state machine.
     confirms: bool,
     deadline: Option<Time>,
-    /// An earlier attempt that precedes the request's mark.
-    earlier: Option<TransactionId>,
+    /// How often it was sent again with a newer mark.
+    resent: usize,
 }
 
 impl<'a> ConditionalAppend<'a> {
@@ -246,7 +297,7 @@ impl<'a> ConditionalAppend<'a> {
             has_condition: unless.is_some(),
             confirms: name.is_some() || unless.is_some(),
             deadline: request.limits.timeout.map(|timeout| client.clock().now() + timeout),
-            earlier: None,
+            resent: 0,
             request,
         })
     }
@@ -258,98 +309,137 @@ impl<'a> ConditionalAppend<'a> {
         Self { confirms: true, ..self }
     }
 
-    /// Searches for an earlier attempt before the request's mark.
-    ///
-    /// # Errors
-    /// When the log can't be searched, or its retention would lose request names.
-    pub async fn look_back(&mut self) -> Result<(), OnceError> {
-        let Lookup { client, partition, .. } = self.lookup;
-        let Some(at) = self.request.at.filter(|_| self.lookup.name.is_some()) else {
-            return Ok(());
-        };
-        let lasting = async { Ok(client.require_lasting_names(partition).await) };
-        self.in_time(lasting).await.map_err(OnceError::Search)??;
-        if at > Mark::NONE && !client.planted.has(ClientBug::SkipRequestSearch) {
-            let lookup =
-                Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
-            self.earlier = self
-                .in_time(Box::pin(lookup.search(Mark::NONE, at, false)))
-                .await
-                .map_err(OnceError::Search)?
-                .request;
-        }
-        Ok(())
-    }
-
-    /// Sends the record when the future is first polled, unless an earlier attempt was found.
-    ///
-    /// # Errors
-    /// As for [`Client::append`].
-    pub async fn send(&self) -> Result<AppendedOnce, AppendError> {
-        match self.earlier {
-            Some(id) => Ok(AppendedOnce { id, is_repeated: true }),
-            None => self.send_at(self.request.at).await,
-        }
-    }
-
-    /// Checks a reported conflict against the log, and sends the record again if it was a false positive.
+    /// Appends the record, unless an earlier attempt is found.
     ///
     /// # Errors
     /// As for [`Client::append_once`].
-    pub async fn settle(
-        &self,
-        mut sent: Result<AppendedOnce, AppendError>,
-    ) -> Result<AppendedOnce, OnceError> {
-        let is_named = self.lookup.name.is_some();
-        let is_plain = !is_named && !self.has_condition;
-        let Some(mut at) = self.request.at.filter(|_| self.confirms) else {
-            return Ok(sent?);
-        };
-        let mut newer_marks = 0..NEWER_MARKS;
-        while let Err(AppendError::Conflict { id, lock, exact }) = sent
-            && !(is_plain && exact)
-        {
-            let unconfirmed = AppendError::Conflict { id, lock, exact: false };
-            match self
-                .in_time(Box::pin(self.lookup.explain(at, Conflict { id, lock, exact })))
-                .await
-            {
-                Ok(Found { request: Some(id), .. }) => {
-                    return Ok(AppendedOnce { id, is_repeated: true });
-                }
-                Ok(Found { conflict: Some((id, lock)), .. }) => {
-                    return Err(AppendError::Conflict { id, lock, exact: true }.into());
-                }
-                Ok(Found { upto, may_conflict: false, .. }) if newer_marks.next().is_some() => {
-                    at = upto
-                }
-                Err(error) if is_named => return Err(OnceError::Search(error)),
-                Err(FeedError::TimedOut(reason))
-                    if !self.lookup.client.planted.has(ClientBug::ConflictNeedsFetch) =>
-                {
-                    return Err(
-                        AppendError::TimedOut { partition: self.lookup.partition, reason }.into()
-                    );
-                }
-                Err(error) if is_plain => {
-                    return Err(AppendError::Refused(RefusedAppend::Unchecked(error)).into());
-                }
-                Ok(_) if is_plain => {
-                    return Err(AppendError::Refused(RefusedAppend::Outrun(TOO_FAST)).into());
-                }
-                Ok(_) | Err(_) => return Err(unconfirmed.into()),
+    pub async fn run(mut self) -> Result<AppendedOnce, OnceError> {
+        let mut outcome = self.prepare().await;
+        loop {
+            match outcome {
+                Some(outcome) => return outcome,
+                None => outcome = self.judge(self.send().await).await,
             }
-            sent = self.send_at(Some(at)).await;
         }
-        Ok(sent?)
     }
 
-    async fn send_at(&self, at: Option<Mark>) -> Result<AppendedOnce, AppendError> {
+    /// Runs several appends in rounds. Each round searches for all of them at once, and then sends them in their order.
+    pub async fn run_together(mut all: Vec<Self>) -> Vec<Result<AppendedOnce, OnceError>> {
+        let mut outcomes = vec![None; all.len()];
+        let mut open = Vec::from_iter(all.iter_mut().zip(&mut outcomes));
+        let mut preparing = Vec::new();
+        for (append, outcome) in open.iter_mut().filter(|(append, _)| append.confirms) {
+            preparing.push(async { **outcome = append.prepare().await });
+        }
+        search_in_turns(preparing).await;
+        loop {
+            open.retain(|(_, outcome)| outcome.is_none());
+            if open.is_empty() {
+                return outcomes.into_iter().flatten().collect();
+            }
+            let sent = Vec::from_iter(open.iter().map(|(append, _)| append.send()));
+            let mut judging = Vec::new();
+            for ((append, outcome), sent) in open.iter_mut().zip(sent) {
+                match sent.await {
+                    Ok(id) => **outcome = Some(Ok(AppendedOnce { id, is_repeated: false })),
+                    failed => judging.push(async { **outcome = append.judge(failed).await }),
+                }
+            }
+            search_in_turns(judging).await;
+        }
+    }
+
+    /// Does the searches that precede the first send. Returns an outcome if nothing is to be sent.
+    async fn prepare(&mut self) -> Option<Outcome> {
+        let earlier = match self.look_back().await {
+            Ok(None) => self.catch_up().await,
+            Ok(earlier) => earlier,
+            Err(error) => return Some(Err(error)),
+        };
+        earlier.map(|id| Ok(AppendedOnce { id, is_repeated: true }))
+    }
+
+    /// Searches for an earlier attempt before the request's mark.
+    async fn look_back(&self) -> Result<Option<TransactionId>, OnceError> {
         let Lookup { client, partition, .. } = self.lookup;
-        let mut request =
-            AppendRequest { at, accepts_inexact: self.confirms, ..self.request.clone() };
+        let Some(at) = self.request.at.filter(|_| self.lookup.name.is_some()) else {
+            return Ok(None);
+        };
+        let lasting = async { Ok(client.require_lasting_names(partition).await) };
+        self.in_time(lasting).await.map_err(OnceError::Search)??;
+        if at == Mark::NONE || client.planted.has(ClientBug::SkipRequestSearch) {
+            return Ok(None);
+        }
+        let lookup =
+            Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
+        let found = self.in_time(Box::pin(lookup.search(Mark::NONE, at, false))).await;
+        Ok(found.map_err(OnceError::Search)?.request)
+    }
+
+    /// Advances a mark that is older than the server's lock window, which saves a refused send. Returns an earlier
+    /// attempt. After a conflict or a failed search the mark stays, and the server has the first word.
+    async fn catch_up(&mut self) -> Option<TransactionId> {
+        let Lookup { client, partition, ref name, ref conflicts } = self.lookup;
+        let is_checked = name.is_some() || !conflicts.is_empty();
+        let at = self.request.at.filter(|_| self.confirms && is_checked)?;
+        let start = client.shared.extensions.get::<WindowStarts>().lock().get(&partition).copied();
+        let start = start.filter(|start| at < *start)?;
+        let found = self.in_time(Box::pin(self.lookup.search(at, start, true))).await.ok()?;
+        if let Found { request: None, conflict: None, may_conflict: false, upto } = found {
+            self.request.at = Some(upto);
+        }
+        found.request
+    }
+
+    fn send(&self) -> Append {
+        let Lookup { client, partition, .. } = self.lookup;
+        let mut request = AppendRequest { accepts_inexact: self.confirms, ..self.request.clone() };
         request.limits.timeout = self.deadline.map(|deadline| deadline.since(client.clock().now()));
-        Ok(AppendedOnce { id: client.append(partition, request).await?, is_repeated: false })
+        client.append(partition, request)
+    }
+
+    /// Checks a reported conflict against the log. Returns `None` after a false positive: the record then has a newer
+    /// mark, and is to be sent again.
+    async fn judge(&mut self, sent: Result<TransactionId, AppendError>) -> Option<Outcome> {
+        let Lookup { client, partition, .. } = self.lookup;
+        let is_named = self.lookup.name.is_some();
+        let is_plain = !is_named && !self.has_condition;
+        let (at, conflict) = match (sent, self.request.at) {
+            (Ok(id), _) => return Some(Ok(AppendedOnce { id, is_repeated: false })),
+            (Err(AppendError::Conflict { id, lock, exact }), Some(at))
+                if self.confirms && !(is_plain && exact) =>
+            {
+                (at, Conflict { id, lock, exact })
+            }
+            (Err(error), _) => return Some(Err(error.into())),
+        };
+        let Conflict { id, lock, exact } = conflict;
+        if !exact {
+            client.shared.extensions.get::<WindowStarts>().lock().insert(partition, id.mark());
+        }
+        let error = match self.in_time(Box::pin(self.lookup.explain(at, conflict))).await {
+            Ok(Found { request: Some(id), .. }) => {
+                return Some(Ok(AppendedOnce { id, is_repeated: true }));
+            }
+            Ok(Found { conflict: Some((id, lock)), .. }) => {
+                AppendError::Conflict { id, lock, exact: true }
+            }
+            Ok(Found { upto, may_conflict: false, .. }) if self.resent < NEWER_MARKS => {
+                self.resent += 1;
+                self.request.at = Some(upto);
+                return None;
+            }
+            Err(error) if is_named => return Some(Err(OnceError::Search(error))),
+            Err(FeedError::TimedOut(reason))
+                if !client.planted.has(ClientBug::ConflictNeedsFetch) =>
+            {
+                AppendError::TimedOut { partition, reason }
+            }
+            Err(error) if is_plain => AppendError::Refused(RefusedAppend::Unchecked(error)),
+            Ok(_) if is_plain => AppendError::Refused(RefusedAppend::Outrun(TOO_FAST)),
+            Ok(_) | Err(_) => AppendError::Conflict { id, lock, exact: false },
+        };
+        Some(Err(error.into()))
     }
 
     async fn in_time<T>(

@@ -150,19 +150,36 @@ impl Client {
         Ok(Some(holds).filter(|holds| !has_holds || !holds.consumers.is_empty()))
     }
 
+    /// Runs a search for names from a mark on, or from the end of a trimmed range whose names have all expired.
+    pub(super) async fn search_unexpired<T, F: Future<Output = Result<T, FeedError>>>(
+        &self,
+        partition: PartitionId,
+        after: Mark,
+        search: impl Fn(Mark) -> F,
+    ) -> Result<T, FeedError> {
+        let mut from = after.max(self.skipped_names(partition));
+        loop {
+            match search(from).await {
+                Err(error @ FeedError::Trimmed { start, .. }) => {
+                    if start <= from || !Box::pin(self.may_skip_names(partition, start)).await? {
+                        return Err(error);
+                    }
+                    from = start;
+                }
+                found => return found,
+            }
+        }
+    }
+
     /// Returns the mark up to which a search has recently found the partition trimmed and its names expired.
-    pub(super) fn skipped_names(&self, partition: PartitionId) -> Mark {
+    fn skipped_names(&self, partition: PartitionId) -> Mark {
         let state = self.shared.extensions.get::<SharedState>();
         let known = state.lock().skipped.get(&partition).copied();
         known.filter(|(_, until)| self.clock().now() < *until).map_or(Mark::NONE, |(mark, _)| mark)
     }
 
     /// Whether all names have expired in a partition that is trimmed up to `start`.
-    pub(super) async fn may_skip_names(
-        &self,
-        partition: PartitionId,
-        start: Mark,
-    ) -> Result<bool, FeedError> {
+    async fn may_skip_names(&self, partition: PartitionId, start: Mark) -> Result<bool, FeedError> {
         let until = self.clock().now() + SKIP_FOR;
         let mut holds = self.read_name_holds(partition, Read::Cached).await?;
         if holds.expired < start && !self.planted.has(ClientBug::TrustStaleNameHolds) {

@@ -76,6 +76,10 @@ pub(super) struct Retention {
     grain_start: Sample,
     /// What every registered consumer has applied, if there is one.
     consumed: Option<Mark>,
+    /// What was due when the last successful read of the consumers was asked for. Only that may be trimmed.
+    confirmed: Mark,
+    /// What was due when the read in flight was asked for.
+    unconfirmed: Option<Mark>,
     looked: Time,
     /// The records from before the session, until all of them are trimmed.
     former: Option<InheritedLog>,
@@ -90,7 +94,17 @@ impl Retention {
             true => ([newest].into(), Some(InheritedLog::new(committed))),
             false => (VecDeque::new(), None),
         };
-        Self { config, newest, samples, grain_start: newest, consumed: None, looked: now, former }
+        Self {
+            config,
+            newest,
+            samples,
+            grain_start: newest,
+            consumed: None,
+            confirmed: Mark::NONE,
+            unconfirmed: None,
+            looked: now,
+            former,
+        }
     }
 
     /// Changes the retention settings. All existing records are then treated as inherited from an earlier session.
@@ -154,6 +168,22 @@ impl Retention {
             None => due,
         };
         due.min(self.newest.committed)
+    }
+
+    /// Returns the part of `due` that may be trimmed, and whether the consumers have to be read for the rest.
+    pub(super) fn confirm(&mut self, due: Mark, start: Mark) -> (Mark, bool) {
+        let needs_read = due > self.confirmed.max(start) && self.unconfirmed.is_none();
+        if needs_read {
+            self.unconfirmed = Some(due);
+        }
+        (due.min(self.confirmed), needs_read)
+    }
+
+    /// The read that [`Self::confirm`] asked for has ended.
+    pub(super) fn on_consumers_read(&mut self, is_confirmed: bool) {
+        if let Some(due) = self.unconfirmed.take().filter(|_| is_confirmed) {
+            self.confirmed = due;
+        }
     }
 
     /// Everything up to `start` is trimmed.

@@ -113,18 +113,29 @@ impl PartitionServer {
         });
     }
 
+    /// The read that [`Self::trim_due`] asked for has ended. If it succeeded, the instructions include its result.
+    pub fn on_consumers_read(&mut self, is_confirmed: bool) {
+        if let State::Serving(serving) = &mut self.state {
+            serving.retention.on_consumers_read(is_confirmed);
+        }
+    }
+
     /// Applies retention at the end of an event loop iteration. Retention trims nothing unless the instructions are
-    /// `current`, because a consumer may have been registered that this server has not heard of. It also trims nothing
-    /// if the instructions predate a fork, because consumers may have applied less of the forked log.
+    /// `current`, because the log's settings may have changed. It also trims nothing if the instructions predate a fork,
+    /// because consumers may have applied less of the forked log.
+    ///
+    /// Returns whether the caller has to begin a linearizable read of the partition's consumers, and then call
+    /// [`Self::on_consumers_read`]. Records are trimmed only if they were due before such a read.
+    #[must_use]
     pub fn trim_due(
         &mut self,
         cx: &mut Context<'_>,
         current: bool,
         outputs: &mut PartitionOutputs,
-    ) {
+    ) -> bool {
         self.answer_trim_requests(cx, outputs);
         let State::Serving(serving) = &mut self.state else {
-            return;
+            return false;
         };
         if serving.planted.has(LeaderBug::TrimUnconsumed) {
             serving.retention.consumed(None);
@@ -139,6 +150,7 @@ impl PartitionServer {
             "up to {due} would be trimmed by itself, and the log is kept from {slowest:?} on"
         );
         let due = if current && serving.sequencer.can_trim() { due } else { Mark::NONE };
+        let (due, needs_read) = serving.retention.confirm(due, serving.sequencer.start());
         let unknown = Some(due).filter(|due| !serving.is_boundary(*due));
         let boundary = unknown.map_or(Some(due), |due| serving.boundaries.found_up_to(due));
         let read = serving.boundaries.read_for_retention(cx.now, unknown);
@@ -150,6 +162,7 @@ impl PartitionServer {
         }
         self.look_back(cx, outputs);
         self.look_for_consumers(cx, outputs);
+        needs_read
     }
 
     /// Reads the first unapplied record of a lagging consumer, to measure the consumer's lag in time.

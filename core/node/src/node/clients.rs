@@ -18,6 +18,7 @@ use waltz_protocol::wire::{
 };
 
 use super::Body;
+use super::trims::RequestedTrim;
 use crate::planted::NodeBug;
 
 /// How many hot locks a node tells of.
@@ -152,8 +153,9 @@ impl Body {
                 if let Some(partition) = request.served()
                     && let Some((start, options)) = request.as_trim() =>
             {
-                if let Err(refusal) = self.check_trim(cx.now, partition, start, options) {
-                    return self.tell_operator(cx, (conn, *call), Err(refusal));
+                if !options.force && self.partitions.contains_key(&partition) {
+                    let trim = RequestedTrim { client, partition, start, options };
+                    return self.read_before_trim(cx, (conn, *call), trim);
                 }
                 partition
             }
@@ -186,6 +188,18 @@ impl Body {
             | ClientRequest::SearchArchive { partition, .. }
             | ClientRequest::Current { partition, .. } => *partition,
         };
+        self.pass_to_server(cx, (conn, client), partition, request, payload);
+    }
+
+    /// Passes a request to the partition's server, or refuses it if this node has none.
+    pub(super) fn pass_to_server(
+        &mut self,
+        cx: &mut Context<'_>,
+        (conn, client): (ConnectionId, ClientId),
+        partition: PartitionId,
+        request: ClientRequest,
+        payload: &Bytes,
+    ) {
         let is_served = self.partitions.contains_key(&partition);
         if let ClientRequest::Append { mount, .. } = request
             && is_served

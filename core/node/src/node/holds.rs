@@ -6,7 +6,6 @@ use waltz_protocol::access::{Rights, Role};
 use waltz_protocol::cluster::{ENTITY_HOLD, NodeHoldName, is_system_consumer};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
-use waltz_protocol::time::Time;
 use waltz_protocol::wire::{OperatorRefusal, OperatorRequest, TrimOptions};
 
 use super::Body;
@@ -57,20 +56,12 @@ impl Body {
     /// Refuses a trim of a partition that this node serves, if a registered consumer could not continue afterwards.
     pub(super) fn check_trim(
         &self,
-        now: Time,
         partition: PartitionId,
         start: Mark,
         options: TrimOptions,
     ) -> Result<(), OperatorRefusal> {
-        if options.force
-            || !self.partitions.contains_key(&partition)
-            || self.config.planted.has(NodeBug::TrimPastConsumers)
-        {
+        if self.config.planted.has(NodeBug::TrimPastConsumers) {
             return Ok(());
-        }
-        if !self.agent.is_current(now) {
-            // A consumer may have been registered that this node has not heard of. The client retries.
-            return Err(OperatorRefusal::NotOwner);
         }
         let directory = self.agent.directory();
         let archives = self.config.archives && !directory.terms().is_exempt(partition.log());

@@ -44,6 +44,7 @@ mod stall;
 mod stalled_clients;
 mod tasks;
 mod timers;
+mod trims;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -68,6 +69,7 @@ use stall::StallReport;
 use stalled_clients::StalledClients;
 use tasks::Task;
 use timers::{Alarm, Timers};
+use trims::RetentionReads;
 use waltz_cluster::agent::{Agent, AgentConfig};
 use waltz_cluster::controller::{Control, ControllerConfig};
 use waltz_cluster::coordinator::Coordinator;
@@ -125,6 +127,7 @@ struct Body {
     share_bytes: Option<u64>,
     /// What operators asked for and has not ended.
     operators: Operators,
+    retention_reads: RetentionReads,
     /// Replicas whose disks were found to be gone, and that was reported.
     replaced: BTreeSet<(PartitionId, Member)>,
     /// What was taken over and has not opened yet.
@@ -219,6 +222,7 @@ impl Node {
             names: LogNames::default(),
             share_bytes: None,
             operators: Operators::default(),
+            retention_reads: RetentionReads::default(),
             replaced: BTreeSet::new(),
             takeovers: Takeovers::default(),
             trend: Trend::default(),
@@ -432,15 +436,22 @@ impl Body {
         let is_current = self.agent.is_current(cx.now);
         for partition in &touched {
             let mut expired = None;
+            let mut needs_read = false;
             self.with_partition(cx, *partition, |server, cx, out| {
                 server.flush(cx, out);
-                server.trim_due(cx, is_current, out);
+                needs_read = server.trim_due(cx, is_current, out);
                 expired = server.expire_names(cx, out);
             });
+            if needs_read {
+                self.queue_retention_read(cx, *partition);
+            }
             if let Some(expired) = expired.filter(|_| is_current) {
                 self.store_expired_names(cx, *partition, expired);
             }
         }
+        self.begin_retention_reads(cx);
+        // A coordinator in this process has to get the reads before its quorum is flushed.
+        self.settle(cx);
         self.with_quorum(cx, MetadataQuorum::flush);
         self.run_tasks(cx);
         self.settle(cx);

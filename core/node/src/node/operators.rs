@@ -14,6 +14,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::wire::{Message, OperatorRefusal, OperatorRequest, ServerReply};
 
 use super::Body;
+use super::trims::RequestedTrim;
 use crate::planted::NodeBug;
 
 /// How long the coordinator may take to record what an operator wants, or the next part of it.
@@ -47,6 +48,7 @@ pub(super) struct Operators {
 pub(super) enum Question {
     Kafka(KafkaQuestion),
     Consumers(PartitionId),
+    Trim(RequestedTrim),
 }
 
 impl Operators {
@@ -161,6 +163,9 @@ impl Body {
         edit: EditId,
         result: Result<(), OperatorRefusal>,
     ) {
+        if let Some(partition) = self.retention_reads.in_flight.remove(&edit) {
+            return self.on_retention_read(cx, partition, result.is_ok());
+        }
         if let Some((asked, question)) = self.operators.questions.remove(&edit) {
             return match question {
                 Question::Kafka(question) => {
@@ -169,6 +174,7 @@ impl Body {
                 Question::Consumers(partition) => {
                     self.on_consumers_read(cx, asked, partition, result.is_ok())
                 }
+                Question::Trim(trim) => self.on_trim_read(cx, asked, trim, result.is_ok()),
             };
         }
         let Some(asked) = self.operators.edits.remove(&edit) else { return };

@@ -9,6 +9,10 @@ const PARTS: usize = 128;
 const NAME_BYTES: usize = 2048;
 
 impl Query {
+    /// The most alternatives, events and locks that need only one request.
+    #[doc(hidden)]
+    pub const REQUEST_PARTS: usize = PARTS;
+
     /// Checks that one request can carry the query, and describes the limit if not.
     #[doc(hidden)]
     pub fn check_request(&self) -> Result<(), String> {

@@ -17,6 +17,26 @@ pub fn is_control(character: char) -> bool {
         )
 }
 
+/// Finds the [control characters](is_control) of a text, with their offsets.
+fn controls(text: &str) -> impl Iterator<Item = (usize, char)> {
+    const BLOCK: usize = 64;
+    // Without early exits, the compiler tests a whole block with a few vector instructions.
+    let may_have_one =
+        |block: &[u8]| block.iter().fold(false, |any, byte| any | may_begin_control(*byte));
+    let blocks = text.as_bytes().chunks(BLOCK).enumerate();
+    blocks
+        .filter(move |(_, block)| may_have_one(block))
+        .flat_map(|(index, block)| (index * BLOCK..).zip(block))
+        .filter(|(_, byte)| may_begin_control(**byte))
+        .filter_map(|(at, _)| Some((at, text[at..].chars().next()?)))
+        .filter(|(_, character)| is_control(*character))
+}
+
+/// Whether the UTF-8 of some control character begins with this byte.
+fn may_begin_control(byte: u8) -> bool {
+    (byte < b' ') | (byte == 0x7f) | (byte == 0xc2) | (byte == 0xd8) | (byte == 0xe2)
+}
+
 /// Displays a value on one line, with each [control character](is_control) written as in a Rust string.
 ///
 /// Backslashes stay as they are, so escaping a text twice does not change it further.
@@ -40,7 +60,7 @@ struct EscapingWriter<W>(W);
 impl<W: Write> Write for EscapingWriter<W> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let mut written = 0;
-        for (at, control) in text.char_indices().filter(|(_, character)| is_control(*character)) {
+        for (at, control) in controls(text) {
             self.0.write_str(&text[written..at])?;
             write!(self.0, "{}", control.escape_default())?;
             written = at + control.len_utf8();
@@ -88,15 +108,14 @@ impl Display for Quoted<'_> {
 /// JSON encoders escape only the C0 controls. The others can occur only within strings, where `\uXXXX` means the same.
 pub fn escape_json(json: &mut Vec<u8>, start: usize) {
     const DEL: u8 = 0x7f;
-    let is_unescaped = |character: char| character >= char::from(DEL) && is_control(character);
-    let added = &json[start..];
-    if added.is_ascii() && !added.contains(&DEL) {
+    let may_need_it = |byte: u8| (byte >= DEL) & may_begin_control(byte);
+    if !json[start..].iter().fold(false, |any, byte| any | may_need_it(*byte)) {
         return;
     }
     for chunk in json.split_off(start).utf8_chunks() {
         let text = chunk.valid();
         let mut written = 0;
-        for (at, control) in text.char_indices().filter(|(_, character)| is_unescaped(*character)) {
+        for (at, control) in controls(text).filter(|(_, control)| *control >= char::from(DEL)) {
             json.extend_from_slice(&text.as_bytes()[written..at]);
             json.extend_from_slice(format!("\\u{:04x}", u32::from(control)).as_bytes());
             written = at + control.len_utf8();
@@ -119,6 +138,16 @@ mod tests {
         assert_eq!(escaped.to_string(), expected);
         assert_eq!(Escaped(escaped).to_string(), expected);
         assert_eq!(Escaped(ORDINARY).to_string(), ORDINARY);
+    }
+
+    #[test]
+    fn every_control_character_is_found_wherever_a_block_ends() {
+        let all = String::from_iter(char::MIN..=char::MAX);
+        for padding in 0..4 {
+            let text = " ".repeat(padding) + &all;
+            let expected = text.char_indices().filter(|(_, character)| is_control(*character));
+            assert!(controls(&text).eq(expected));
+        }
     }
 
     #[test]

@@ -37,6 +37,8 @@ pub(super) struct Callers {
 struct Handler {
     job: TransactionId,
     deadline: Time,
+    /// Whether it is the function that ends an exhausted job.
+    is_exhausted: bool,
 }
 
 impl Callers {
@@ -120,11 +122,11 @@ impl WorkerMachine {
     fn start(
         &mut self,
         partition: PartitionId,
-        Taken { ticket, job, cached, has_killed_process }: Taken,
+        Taken { ticket, job, cached, has_killed_process, is_exhausted }: Taken,
         now: Time,
         effects: &mut Vec<Effect>,
     ) -> Option<Start> {
-        let would_pile_up = self.would_pile_up(partition, job);
+        let would_pile_up = self.would_pile_up(partition, job, is_exhausted);
         let member = self.loaded(partition);
         if has_killed_process {
             member.fail_for_crash(ticket, effects);
@@ -141,13 +143,27 @@ impl WorkerMachine {
     }
 
     /// A handler that ignores its timeout keeps its thread. Without this limit, one hanging job would take all threads.
-    fn would_pile_up(&self, partition: PartitionId, job: TransactionId) -> bool {
+    /// Hanging handlers don't keep an exhausted job from being ended, because its function has a limit of its own.
+    fn would_pile_up(
+        &self,
+        partition: PartitionId,
+        job: TransactionId,
+        is_exhausted: bool,
+    ) -> bool {
         let has_failed = self.queue(partition).is_some_and(|it| it.backlog.attempts(job) > 0);
         let handlers = self.callers.handlers.iter();
-        let earlier = handlers.filter(|(id, it)| id.partition == partition && it.job == job);
+        let earlier = handlers.filter(|(id, it)| {
+            id.partition == partition && it.job == job && it.is_exhausted == is_exhausted
+        });
         has_failed
             && earlier.count() >= MOST_OVERLAPS
             && !self.config.planted.has(WorkerBug::RetryWhileStuck)
+    }
+
+    fn add_handler(&mut self, attempt: AttemptId, job: TransactionId, deadline: Time) {
+        let member = self.members.get(&attempt.partition);
+        let is_exhausted = member.is_some_and(|it| it.is_exhausted(attempt.ticket));
+        self.callers.handlers.insert(attempt, Handler { job, deadline, is_exhausted });
     }
 
     pub(super) fn on_attempt(
@@ -176,11 +192,11 @@ impl WorkerMachine {
             AttemptInput::Begin(position) => return self.on_begin(attempt, position, now, effects),
             AttemptInput::Finish(outcome) => return self.on_finish(attempt, outcome, now, effects),
             AttemptInput::DecisionStarted { job, deadline } => {
-                self.callers.handlers.insert(attempt, Handler { job, deadline });
+                self.add_handler(attempt, job, deadline);
             }
             AttemptInput::DecisionEnded => _ = self.callers.handlers.remove(&attempt),
             AttemptInput::Submitted(verdict) => {
-                if self.members.get_mut(&partition)?.on_verdict(ticket, verdict, effects) {
+                if self.members.get_mut(&partition)?.on_verdict(ticket, verdict, now, effects) {
                     effects.push(Effect::Wake(partition));
                     return Some(Reply::Accepted);
                 }
@@ -200,7 +216,7 @@ impl WorkerMachine {
         let reply = member.begin(attempt.ticket, application, now, effects)?;
         if let Reply::Begun(_) = reply {
             let (job, timeout) = member.job_and_timeout(attempt.ticket).expect("it has just begun");
-            self.callers.handlers.insert(attempt, Handler { job, deadline: now + timeout });
+            self.add_handler(attempt, job, now + timeout);
         }
         Some(reply)
     }

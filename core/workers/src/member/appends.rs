@@ -12,6 +12,7 @@ use super::attempts::Finished;
 use super::outcomes::Rerun;
 use crate::config::{BATCH_BYTES, BATCH_JOBS};
 use crate::io::{Effect, FlightId, Io, Problem, Report};
+use crate::parts;
 use crate::planted::WorkerBug;
 use crate::queue::claims::Note;
 use crate::queue::format::Step;
@@ -102,7 +103,7 @@ impl Member {
                 && batch.results.len() < self.appends.batch_jobs
                 && bytes < BATCH_BYTES;
             (is_checked || now >= next.check_deadline)
-                && (next.output.is_submitted || next.output.is_conditional() || has_room)
+                && (next.output.is_submitted || next.output.is_sent_alone() || has_room)
         }) {
             let job = result.attempt.job;
             if !self.queue.backlog.contains(job) {
@@ -117,7 +118,7 @@ impl Member {
                 self.settle(result, Err(AttemptError::Lost), effects);
             } else if result.output.is_submitted {
                 self.allow_submission(result, effects);
-            } else if result.output.is_conditional() {
+            } else if result.output.is_sent_alone() {
                 self.send(Vec::new(), Vec::new(), Flight::alone(result), effects);
             } else {
                 bytes += result.output.bytes();
@@ -141,9 +142,27 @@ impl Member {
             _ => None,
         });
         let fences: Vec<_> = fences.collect();
-        steps.extend(results.iter().map(|result| result.step.clone()));
+        let mut part = None;
+        for Finished { attempt, step, output, .. } in results {
+            let Some(next) = output.next_part else {
+                steps.push(step.clone());
+                continue;
+            };
+            assert_eq!(results.len(), 1, "the result of a part is sent alone");
+            part = Some((attempt.job, next));
+            // A job that an operator has parked stays parked.
+            if !self.queue.backlog.is_parked(attempt.job)
+                && !self.has_bug(WorkerBug::PartInheritsFailures)
+            {
+                steps.extend(parts::restart(attempt.job));
+            }
+        }
         notes.extend(results.iter().filter_map(|result| result.note));
         let request = self.queue.name.progress_with(Some(self.identity.id), steps, notes);
+        let request = match part.filter(|_| !self.has_bug(WorkerBug::PartLeavesNoTrace)) {
+            Some((job, next)) => parts::mark(request, &self.queue.name, job, next),
+            None => request,
+        };
         let request = fences.into_iter().fold(request, Request::append_lock);
         let timers = results.iter().filter_map(|result| result.output.timer);
         let timers = timers.filter(|_| !self.has_bug(WorkerBug::CompleteCancelledTimer));
@@ -165,7 +184,7 @@ impl Member {
         for Finished { attempt, output, .. } in &flight.results {
             assert!(owned & 1 << attempt.slot != 0, "only the owner of a slot finishes its jobs");
             request = output.request.clone().into_iter().fold(request, Request::followed_by);
-            if flight.is_conditional {
+            if output.is_conditional() {
                 unless = output.unless.clone().into_iter().fold(unless, Query::or);
                 at = at.min(output.read_at);
             }

@@ -11,7 +11,7 @@ use super::Member;
 use super::crashes::{KilledProcess, LONG_ATTEMPT};
 use super::database::Check;
 use crate::config::Policy;
-use crate::io::{AttemptId, Effect, FeedPosition, Reply, Ticket};
+use crate::io::{AttemptId, Effect, FeedPosition, FlightId, Reply, Ticket};
 use crate::planted::WorkerBug;
 use crate::queue::claims::{Claim, Note, Watch};
 use crate::queue::format::Step;
@@ -96,6 +96,8 @@ pub(super) struct Attempt {
     pub(super) phase: Phase,
     /// The claim that the log should have for this attempt.
     pub(super) watch: Option<Watch>,
+    /// Whether it runs the function that ends an exhausted job, and not the handler.
+    pub(super) is_exhausted: bool,
 }
 
 impl Attempt {
@@ -103,9 +105,17 @@ impl Attempt {
         matches!(self.phase, Phase::Begun(_))
     }
 
-    /// Lets a failure of this attempt park the job.
+    /// Lets a failure of this attempt use up the job's attempts. An exhausted job is then parked.
     pub(super) fn make_last(&mut self) {
         self.policy.attempts = 1;
+        if self.is_exhausted {
+            self.park_on_failure();
+        }
+    }
+
+    pub(super) fn park_on_failure(&mut self) {
+        self.policy.attempts = 1;
+        self.policy.hands_out_exhausted = false;
     }
 
     pub(super) fn is_overdue(&self, now: Time) -> bool {
@@ -136,6 +146,7 @@ pub(crate) struct Taken {
     pub(crate) cached: Option<Record>,
     /// Whether the previous attempt ran alone and its process died, which this attempt has to record.
     pub(crate) has_killed_process: bool,
+    pub(crate) is_exhausted: bool,
 }
 
 impl Member {
@@ -185,9 +196,12 @@ impl Member {
         let watch = self.watch_for(job);
         let has_killed_process = matches!(watch, Err(KilledProcess));
         let watch = watch.unwrap_or(None);
-        let attempt = Attempt { ticket, job, slot, policy, phase: Phase::Taken, watch };
+        let is_exhausted =
+            policy.hands_out_exhausted && self.queue.backlog.exhaustion(job).is_some();
+        let attempt =
+            Attempt { ticket, job, slot, policy, phase: Phase::Taken, watch, is_exhausted };
         self.attempts.running.insert(ticket, attempt);
-        Some(Taken { ticket, job, cached, has_killed_process })
+        Some(Taken { ticket, job, cached, has_killed_process, is_exhausted })
     }
 
     /// Starts the attempt's timeout if the attempt is prepared, and prepares it otherwise. Returns `None` if it has lost
@@ -229,6 +243,13 @@ impl Member {
     /// The job of a running attempt, and how long its handler may take.
     pub(crate) fn job_and_timeout(&self, ticket: Ticket) -> Option<(TransactionId, Duration)> {
         self.attempts.running.get(&ticket).map(|attempt| (attempt.job, attempt.policy.timeout))
+    }
+
+    /// Whether an attempt that is running, or whose result is submitted, has an exhausted job.
+    pub(crate) fn is_exhausted(&self, ticket: Ticket) -> bool {
+        let submitted = || self.appends.flights.get(&FlightId(ticket))?.results.first();
+        let attempt = self.attempts.running.get(&ticket).or_else(|| Some(&submitted()?.attempt));
+        attempt.is_some_and(|it| it.is_exhausted)
     }
 
     /// Ends a running attempt without counting it, and returns its job. The caller decides when that is offered again.

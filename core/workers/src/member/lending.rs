@@ -67,7 +67,7 @@ impl Lending {
 impl Member {
     fn can_lend(&self) -> bool {
         let roster = &self.queue.roster;
-        let least = if self.is_outdated() { Priority::Outdated } else { Priority::Current };
+        let least = self.priority(Demand::Wanted);
         roster.members.keys().any(|id| *id != self.identity.id && roster.priority(*id) >= least)
             && !self.has_bug(WorkerBug::RetryInOneProcess)
     }

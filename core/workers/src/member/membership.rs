@@ -151,7 +151,7 @@ impl Member {
 
     pub(super) fn priority(&self, demand: Demand) -> Priority {
         match demand {
-            Demand::Wanted if self.is_outdated() => Priority::Outdated,
+            Demand::Wanted if self.is_outdated() || self.yields_to_readers() => Priority::Outdated,
             Demand::Wanted => Priority::Current,
             Demand::Idle | Demand::Closing => Priority::Draining,
         }

@@ -26,6 +26,7 @@ mod outdated;
 mod relays;
 mod submitted;
 mod triage;
+mod unreadable;
 mod upkeep;
 
 use std::sync::Arc;
@@ -47,6 +48,7 @@ use self::log_clock::{LogClock, Now};
 use self::membership::Identity;
 use self::outdated::UnknownEvents;
 use self::relays::Relays;
+use self::unreadable::UnreadableChanges;
 use self::upkeep::Upkeep;
 use crate::config::Config;
 use crate::io::{AttemptId, Effect, IoOutcome, Page, Problem, Reply, Report, Surroundings, Ticket};
@@ -98,6 +100,7 @@ pub(crate) struct Member {
     lending: Lending,
     relays: Relays,
     unknown_events: UnknownEvents,
+    unreadable: UnreadableChanges,
     upkeep: Upkeep,
     detector: Detector,
     clock: LogClock,
@@ -123,6 +126,7 @@ impl Member {
             lending: Lending::default(),
             relays: Relays::default(),
             unknown_events: UnknownEvents::default(),
+            unreadable: UnreadableChanges::default(),
             upkeep: Upkeep::new(now),
             detector: Detector::default(),
             clock: LogClock::default(),
@@ -223,6 +227,7 @@ impl Member {
             self.renew_identity(effects);
         }
         self.advance_attempts(now.time, effects);
+        self.review_unreadable(now.time);
         let is_lagging = self.is_lagging(now.time, effects);
         let demand = match process.demand {
             Demand::Wanted if is_lagging => Demand::Idle,
@@ -317,7 +322,8 @@ impl Member {
             parked.find(|id| barrier.includes(*id) && queue.oldest_event() == Some(*id))
         };
         let outdated = self.left_to_newer().map(Problem::Outdated);
-        outdated.or_else(|| parked_with_old_key().map(Problem::OldKey))
+        let unreadable = || self.left_to_reader().map(Problem::UnreadableChange);
+        outdated.or_else(unreadable).or_else(|| parked_with_old_key().map(Problem::OldKey))
     }
 
     /// Gives up all attempts, and reports the results that are discarded with them.

@@ -10,6 +10,7 @@ use super::attempts::{Attempt, Finished};
 use super::database::NO_CHECK;
 use crate::io::{Effect, Report, Ticket};
 use crate::planted::WorkerBug;
+use crate::queue::backlog::Source;
 use crate::queue::claims::Note;
 use crate::queue::format::Step;
 use crate::queue::reason;
@@ -88,7 +89,15 @@ impl Member {
                 self.run_again(done(attempt, Output::default()), Rerun::Stale(error), now, effects);
                 return true;
             }
-            Outcome::Failed(error) => {
+            Outcome::Unreadable(error) if !self.has_bug(WorkerBug::UnreadableUsesAttempt) => {
+                self.wait_for_reader(&attempt, &error, now, effects);
+                self.attempts.active.remove(&attempt.job);
+                let id = self.attempt_id(ticket);
+                effects.push(Effect::Released(id));
+                effects.push(Effect::Answer(id, Err(AttemptError::Unreadable(error))));
+                return true;
+            }
+            Outcome::Failed(error) | Outcome::Unreadable(error) => {
                 Cause::of_application(error, "the handler has failed; see the log of its process")
             }
             Outcome::FinalFailure(error) => {
@@ -107,7 +116,7 @@ impl Member {
                 Cause::own(error)
             }
             Outcome::Hopeless(error) => {
-                attempt.make_last();
+                attempt.park_on_failure();
                 Cause::own(error)
             }
         };
@@ -118,7 +127,11 @@ impl Member {
 
     /// Uses a new attempt to record the failure of the previous one, whose process has died while it ran alone.
     pub(crate) fn fail_for_crash(&mut self, ticket: Ticket, effects: &mut Vec<Effect>) {
-        let attempt = self.attempts.running.remove(&ticket).expect("it was just taken");
+        let mut attempt = self.attempts.running.remove(&ticket).expect("it was just taken");
+        if attempt.is_exhausted {
+            // Nothing else limits the attempts of an exhausted job.
+            attempt.park_on_failure();
+        }
         let error = "the process ended while this job was the only one that it ran";
         self.notice(attempt.job, error, effects);
         let note = Some(Note::Suspected(attempt.job));
@@ -133,7 +146,7 @@ impl Member {
         effects: &mut Vec<Effect>,
     ) -> Finished {
         text.truncate(text.floor_char_boundary(LONGEST_ERROR));
-        let error = match substitute {
+        let mut error = match substitute {
             None => reason::stored(&text),
             Some(substitute) => {
                 let reference = mix(self.identity.id.0 ^ mix(attempt.ticket));
@@ -143,10 +156,20 @@ impl Member {
             }
         };
         let number = self.queue.backlog.attempts(attempt.job).saturating_add(1);
-        let backoff = attempt.policy.backoff_after(number);
+        let mut backoff = attempt.policy.backoff_after(number);
         self.report(Report::AttemptFailed, effects);
-        if backoff.is_some() {
+        let is_exhausted = self.is_exhausted_after(&attempt, backoff);
+        if backoff.is_some() || is_exhausted && attempt.is_exhausted {
             self.lending.failed(attempt.job, number);
+        }
+        if is_exhausted {
+            // The backoff begins anew.
+            let failures = number.saturating_sub(attempt.policy.attempts).max(1);
+            let wait = attempt.is_exhausted.then(|| attempt.policy.wait_after(failures));
+            backoff = Some(wait.unwrap_or_default());
+            if !(attempt.is_exhausted && self.has_bug(WorkerBug::ForgetExhaustion)) {
+                error = reason::as_exhausted(&error);
+            }
         }
         // The jitter spreads the retries of jobs that failed together.
         let retry_after = backoff.map(|wait| self.random.between(wait, wait + wait / 4));
@@ -159,6 +182,18 @@ impl Member {
             check: NO_CHECK,
             check_deadline: Time::ZERO,
         }
+    }
+
+    /// Whether a job is exhausted once this attempt has failed. `backoff` is `None` after the handler's last attempt.
+    ///
+    /// An exhausted job stays so however often it fails. Its function may have undone the handler's call to another system,
+    /// so the handler must not run again.
+    fn is_exhausted_after(&self, attempt: &Attempt, backoff: Option<Duration>) -> bool {
+        let entry = self.queue.backlog.entry(attempt.job);
+        attempt.policy.hands_out_exhausted
+            && (attempt.is_exhausted || backoff.is_none())
+            && entry.is_none_or(|it| it.source != Source::Diverted)
+            && !self.has_bug(WorkerBug::ParkExhaustedJob)
     }
 
     /// Fails an attempt for a reason that its handler does not know, and logs that reason.
@@ -275,6 +310,10 @@ impl Member {
         let is_result = matches!(result.step, Step::Done(_));
         self.application.on_committed(ticket, is_result, self.queue.mark);
         match result.step {
+            Step::Done(_) if result.output.next_part.is_some() => {
+                self.attempts.conflicts.remove(&job);
+                self.queue.backlog.release(job);
+            }
             Step::Done(_) => {}
             Step::Failed { retry_after: None, .. } if self.queue.backlog.is_parked(job) => {
                 self.notice(job, format!("it is parked: {}", result.error), effects);

@@ -51,6 +51,7 @@ impl Member {
         &mut self,
         ticket: Ticket,
         verdict: Verdict,
+        now: Time,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let flight = self.appends.flights.remove(&FlightId(ticket));
@@ -72,6 +73,10 @@ impl Member {
                 result.attempt.make_last();
                 self.refuse(result, reason, effects);
             }
+            Verdict::Unreadable(error) => {
+                self.wait_for_reader(&result.attempt, &error, now, effects);
+                self.settle(result, Err(AttemptError::Unreadable(error)), effects);
+            }
             Verdict::Lost => self.settle(result, Err(AttemptError::Lost), effects),
         }
         true
@@ -80,7 +85,8 @@ impl Member {
     /// The job is done all the same, and the member records that in its next batch.
     fn complete_without_result(&mut self, result: Finished) {
         self.attempts.uncount_result(&result.output);
-        let output = Output { timer: result.output.timer, ..Output::default() };
+        let Output { timer, next_part, .. } = result.output;
+        let output = Output { timer, next_part, ..Output::default() };
         self.attempts.finished.push_back(Finished { output, ..result });
     }
 }

@@ -6,6 +6,7 @@ use waltz_protocol::time::Time;
 
 use super::Member;
 use crate::io::{Assignment, Effect, Start, Ticket};
+use crate::parts;
 use crate::queue::MALFORMED;
 use crate::queue::backlog::Entry;
 use crate::queue::claims::Watch;
@@ -31,6 +32,7 @@ impl Member {
         let job = attempt.job;
         assert_eq!(job, record.id(), "the driver fetches the attempt's own transaction");
         let runs_alone = attempt.watch == Some(Watch::Alone);
+        let is_exhausted = attempt.is_exhausted;
         // Format 1, which 0.1.2 wrote, counts imported events as jobs. A worker can have such jobs from before its upgrade.
         if is_exempt_from_jobs(&record.view(), self.config.planted) {
             self.finish(ticket, Outcome::Done(Box::default()), now, effects);
@@ -38,6 +40,12 @@ impl Member {
         }
         if !self.is_for_handler(&record) {
             return self.start_without_handler(ticket, record, now, effects);
+        }
+        let event = record.event().unwrap_or_default();
+        let own = &self.config.definition.selection;
+        if let Some(outcome) = parts::refuse_whole((job, event), &self.queue.definitions, own) {
+            self.finish(ticket, outcome, now, effects);
+            return None;
         }
         if self.queue.has_unreadable_key(&record.view()) {
             let error = "its key can't be read; append a corrected event, and discard this job";
@@ -51,12 +59,21 @@ impl Member {
             self.queue.backlog.postpone(job, now + OLD_KEY_WAIT);
             return None;
         }
+        let exhausted = self.queue.backlog.exhaustion(job).filter(|_| is_exhausted);
+        if is_exhausted && exhausted.is_none() {
+            // An operator has parked or retried the job while its transaction was fetched.
+            self.put_back(ticket, effects);
+            return None;
+        }
         Some(Start::Run(Assignment {
             record,
             number: self.queue.backlog.attempts(job).saturating_add(1),
+            conflicts: self.attempts.conflicts.get(&job).copied().unwrap_or(0),
             definitions: self.queue.definitions.clone(),
             runs_alone,
             lacks_key: self.queue.backlog.entry(job).is_some_and(Entry::lacks_key),
+            exhausted: exhausted.map(str::to_owned),
+            parts_upto: self.queue.mark,
         }))
     }
 

@@ -12,6 +12,7 @@ use waltz_protocol::time::{Time, WallTime};
 
 use super::cache::Cache;
 use super::format::KeyHash;
+use super::reason;
 use super::roster::{SLOTS, each_slot, slot_of};
 use crate::planted::WorkerBug;
 use crate::record::Record;
@@ -156,6 +157,12 @@ impl Backlog {
 
     pub fn attempts(&self, id: TransactionId) -> u32 {
         self.failures.get(&id).map_or(0, |failure| failure.attempts)
+    }
+
+    /// If a job's attempts are used up and it is not parked, returns the reason of its last failure.
+    pub fn exhaustion(&self, id: TransactionId) -> Option<&str> {
+        let failure = self.failures.get(&id).filter(|failure| failure.retry_at.is_some())?;
+        reason::of_exhausted(&failure.error)
     }
 
     pub fn is_parked(&self, id: TransactionId) -> bool {

@@ -4,6 +4,10 @@
 //! transactions. The first such record also upgrades the worker from format 1, which 0.1.2 wrote. The transactions before
 //! that record keep the rules of format 1, so that a replay gives their jobs the same keys and ids. For the same
 //! reason, the transactions before format 3 keep their inexact keys.
+//!
+//! A subscription to changes is stored among the events: the kind of its entities, and `waltz-change:KIND/TYPE` for each
+//! type of change, or with `*` for all. The type is the change's stored name without its version. Releases up to 0.1.5
+//! take those for further events, so their handlers are refused under the name of a subscription.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -16,6 +20,25 @@ use waltz_protocol::record::RecordView;
 use super::format::{DELIVERY, ERASURE, MESSAGE, PART_LABEL, TIMER, erased_person};
 use super::json_key::{self, UnreadableKey};
 
+const CHANGE_PREFIX: &str = "waltz-change:";
+const ALL_CHANGES: &str = "*";
+
+/// The event that stands for a subscription to a type of change, or with `None` to all. It ignores a version in the name.
+pub fn change_event(kind: &str, name: Option<&str>) -> String {
+    format!("{CHANGE_PREFIX}{kind}/{}", name.map_or(ALL_CHANGES, without_version))
+}
+
+/// Returns `Placed` for `Placed.v2`.
+pub fn without_version(name: &str) -> &str {
+    let versioned = name.rsplit_once(".v").filter(|(_, version)| version.parse::<u64>().is_ok());
+    versioned.map_or(name, |(name, _)| name)
+}
+
+/// Returns the type of change that an event stands for, if it belongs to a subscription to this kind.
+pub fn change_of_event<'a>(kind: &str, event: &'a str) -> Option<&'a str> {
+    event.strip_prefix(CHANGE_PREFIX)?.strip_prefix(kind)?.strip_prefix('/')
+}
+
 /// What format 1 stores of a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Selection {
@@ -27,6 +50,34 @@ pub struct Selection {
 impl Selection {
     pub fn has_event(&self, event: &str) -> bool {
         self.events.iter().any(|own| own == event)
+    }
+
+    /// Whether the changes of this kind of entities are jobs, and not their whole transactions.
+    pub fn has_subscription(&self, kind: &str) -> bool {
+        self.events.iter().any(|event| change_of_event(kind, event).is_some())
+    }
+
+    pub fn has_change(&self, kind: &str, name: &str) -> bool {
+        let mut subscribed = self.events.iter().filter_map(|event| change_of_event(kind, event));
+        subscribed.any(|own| own == ALL_CHANGES || own == without_version(name))
+    }
+
+    /// Whether it subscribes to a kind whose whole transactions are jobs in `earlier`.
+    pub fn splits_jobs_of(&self, earlier: &Self) -> bool {
+        let mut kinds = earlier.events.iter();
+        kinds.any(|kind| self.has_subscription(kind) && !earlier.has_subscription(kind))
+    }
+
+    /// Whether all jobs of `earlier` are its jobs too.
+    fn includes(&self, earlier: &Self) -> bool {
+        let has_change = |event: &str| {
+            let mut kinds = self.events.iter();
+            kinds.any(|kind| {
+                change_of_event(kind, event).is_some_and(|it| self.has_change(kind, it))
+            })
+        };
+        earlier.events.iter().all(|event| self.has_event(event) || has_change(event))
+            && !self.splits_jobs_of(earlier)
     }
 
     /// Whether the job of an erasure can run before an earlier job that exports the person's data.
@@ -45,7 +96,7 @@ pub struct Definition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Relation {
     Current,
-    /// It has a higher version, or only adds events.
+    /// It has a higher version, or only adds events or types of change.
     Newer,
     Outdated,
     Conflicting,
@@ -135,7 +186,7 @@ impl Definitions {
         let current = self.current();
         let adds_events = own.version == current.version
             && own.selection.key == current.selection.key
-            && current.selection.events.iter().all(|event| own.selection.has_event(event));
+            && own.selection.includes(&current.selection);
         let is_earlier = *own == self.original || self.changes.iter().any(|(_, one)| one == own);
         if own == current {
             Relation::Current

@@ -63,7 +63,7 @@ impl Membership {
 pub enum Priority {
     /// The member only finishes its attempts, and never has a share.
     Draining,
-    /// Its process has an earlier definition of the worker.
+    /// Its process has an earlier definition of the worker, or has met a change that it can't read.
     Outdated,
     #[default]
     Current,

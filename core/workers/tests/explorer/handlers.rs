@@ -5,6 +5,7 @@ use std::time::Duration;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::query::Query;
+use waltz_workers::parts::{self, Part};
 use waltz_workers::results::{AttemptError, Outcome, Output, ResultPart, Verdict, job_id};
 use waltz_workers::{
     Append, AppendOutcome, Assignment, AttemptId, AttemptInput, Input, Record, Reply, Request,
@@ -13,7 +14,8 @@ use waltz_workers::{
 
 use crate::log::OVERSIZED;
 use crate::oracle::{
-    Behaviour, CHANGES_SEEN, FROM_STALE_DATABASE, INVALID, Kind, PRIVATE_ERROR, RESULT, number_of,
+    Behaviour, CHANGES_SEEN, FROM_STALE_DATABASE, GIVEN_UP, INVALID, Kind, PART, PARTS,
+    PRIVATE_ERROR, RESULT, number_of,
 };
 use crate::world::{Event, LEASE, ProcessId, World};
 
@@ -208,7 +210,10 @@ impl World {
         } else {
             self.check_start(process, &job, application.applied.expect("a job has begun"));
             let duration = self.oracle.jobs[number_of(&job.record)].duration;
-            (duration, self.handle(process, &job, mark))
+            match job.exhausted {
+                Some(_) => (self.delay(), Some(self.give_up(&job, mark))),
+                None => (duration, self.handle(process, &job, mark)),
+            }
         };
         self.resume(process, thread, duration, Thread::Runs { attempt, job: job.record, outcome });
     }
@@ -223,7 +228,69 @@ impl World {
         // After an eviction a job may overlap with attempts that have not timed out. The limit is for retries.
         let is_same_job = |it: &&Thread| matches!(it, Thread::Runs { job, .. } if job == record);
         let overlaps = self.processes[process].threads.iter().filter(is_same_job).count();
-        assert!(assignment.number == 1 || overlaps < 2, "job {number} hangs in ever more threads");
+        let is_exhausted = assignment.exhausted.is_some();
+        assert!(
+            assignment.number == 1 || is_exhausted || overlaps < 2,
+            "job {number} hangs in ever more threads"
+        );
+        // A paused process may start an attempt that it has lost meanwhile.
+        let job = &self.oracle.jobs[number];
+        assert!(
+            is_exhausted || !job.is_exhausted || assignment.number <= job.failures,
+            "the handler of job {number} runs after its attempts were used up"
+        );
+    }
+
+    /// Runs the function that ends an exhausted job. It fails at its first run.
+    fn give_up(&mut self, assignment: &Assignment, mark: Mark) -> Outcome {
+        let number = number_of(&assignment.record);
+        if !std::mem::replace(&mut self.oracle.jobs[number].is_exhausted, true) {
+            return Outcome::Failed(PRIVATE_ERROR.to_owned());
+        }
+        let result = Request::new(number.to_string()).event(RESULT).label(GIVEN_UP, "yes");
+        let returned = ResultPart { request: Some(result), ..ResultPart::default() };
+        self.done(&assignment.record, mark, returned, ResultPart::default())
+    }
+
+    /// Runs the handler for the first unfinished part of a job.
+    fn handle_part(
+        &self,
+        process: ProcessId,
+        assignment: &Assignment,
+        result: Request,
+        mark: Mark,
+    ) -> Outcome {
+        let Assignment { record, number, parts_upto, definitions, .. } = assignment;
+        let job = &self.oracle.jobs[number_of(record)];
+        assert!(
+            *number <= job.failures + 1 || self.oracle.has_had_fault,
+            "a part has the failures of an earlier one"
+        );
+        if *number == 1 {
+            return Outcome::Failed("not yet".to_owned());
+        }
+        let query = parts::query(&self.name, record.id());
+        let newest = self.log(record.partition()).newest(&query, *parts_upto);
+        let first = newest.map_or(0, |it| parts::first_unfinished(&it.view()).unwrap());
+        let (own, others) =
+            PARTS.split_at(self.processes[process].options.changes.unwrap_or(PARTS.len()));
+        let others = Vec::from_iter(others.iter().map(|index| (*index, index.to_string())));
+        let (job, own) = ((record.id(), "order"), own.iter().copied());
+        let part = match Part::choose(job, definitions, first, own, &others, self.planted) {
+            Ok(part) => part.expect("the last part finishes the job"),
+            Err(refusal) => return refusal,
+        };
+        let request = Some(result.label(PART, part.index.to_string()));
+        let returned = ResultPart { request, ..ResultPart::default() };
+        let output = Output::new(
+            &self.name,
+            &record.view(),
+            mark,
+            returned,
+            ResultPart::default(),
+            self.planted,
+        );
+        Outcome::Done(Box::new(Output { next_part: part.next(), ..output }))
     }
 
     /// Runs a handler, which began with the application at `mark`. Returns `None` if it kills the process.
@@ -262,7 +329,17 @@ impl World {
             Behaviour::Stale if is_first_run => {
                 return Some(Outcome::Stale("a replica lags".to_owned()));
             }
-            Behaviour::Succeeds | Behaviour::Flaky | Behaviour::Stale | Behaviour::Hangs => {
+            Behaviour::NeedsUpgrade if !self.processes[process].options.is_upgraded => {
+                return Some(Outcome::Unreadable("it has a new field".to_owned()));
+            }
+            Behaviour::HasParts => {
+                return Some(self.handle_part(process, assignment, result, mark));
+            }
+            Behaviour::Succeeds
+            | Behaviour::Flaky
+            | Behaviour::Stale
+            | Behaviour::Hangs
+            | Behaviour::NeedsUpgrade => {
                 returned.request = Some(result);
             }
             Behaviour::Invalid => returned.request = Some(result.label(INVALID, "yes")),

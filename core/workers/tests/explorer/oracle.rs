@@ -22,6 +22,12 @@ pub(crate) const CHANGES_SEEN: &str = "changes-seen";
 pub(crate) const FROM_STALE_DATABASE: &str = "stale-database";
 /// The database refuses a result with this label in its trial.
 pub(crate) const INVALID: &str = "invalid";
+/// A result with this label is that of the function that ends an exhausted job.
+pub(crate) const GIVEN_UP: &str = "given-up";
+/// A result with this label is that of the part with this index.
+pub(crate) const PART: &str = "part";
+/// The indices of the subscribed changes of a job that has parts.
+pub(crate) const PARTS: [usize; 3] = [1, 2, 4];
 /// The error of a handler, which must stay out of the log.
 pub(crate) const PRIVATE_ERROR: &str = "no mailbox for ada@example.com";
 
@@ -54,13 +60,23 @@ pub(crate) enum Behaviour {
     Conflicts,
     Invalid,
     Oversized,
+    /// It meets a change that only an upgraded process can read.
+    NeedsUpgrade,
+    /// It runs once for each of the [`PARTS`], and the first attempt of each fails.
+    HasParts,
 }
 
 impl Behaviour {
     fn can_succeed(self) -> bool {
         matches!(
             self,
-            Self::Succeeds | Self::Flaky | Self::Stale | Self::ChangesEntity | Self::LocksEntity
+            Self::Succeeds
+                | Self::Flaky
+                | Self::Stale
+                | Self::ChangesEntity
+                | Self::LocksEntity
+                | Self::NeedsUpgrade
+                | Self::HasParts
         )
     }
 }
@@ -94,6 +110,11 @@ pub(crate) struct Job {
     pub(crate) state: State,
     pub(crate) runs: u32,
     pub(crate) is_delivered: bool,
+    pub(crate) finished_parts: usize,
+    /// The recorded failures since the last finished part.
+    pub(crate) failures: u32,
+    /// Whether the function that ends an exhausted job has started.
+    pub(crate) is_exhausted: bool,
 }
 
 /// The number of the job that an event, timer, message, delivery or result belongs to.
@@ -118,6 +139,8 @@ pub(crate) struct Oracle {
     partitions: Vec<Partition>,
     /// Whether any process has been killed or paused, or has lost contact with the log.
     pub(crate) has_had_fault: bool,
+    /// Whether the processes have a function that ends exhausted jobs.
+    pub(crate) ends_exhausted: bool,
 }
 
 impl Oracle {
@@ -126,6 +149,7 @@ impl Oracle {
             jobs: Vec::new(),
             partitions: vec![Partition::default(); partitions],
             has_had_fault: false,
+            ends_exhausted: false,
         }
     }
 
@@ -162,7 +186,10 @@ impl Oracle {
             }
         }
         let is_poison = job.behaviour == Behaviour::KillsProcess;
-        assert!(!is_poison || job.runs <= MOST_DEATHS, "job {number} keeps killing processes");
+        assert!(
+            !is_poison || job.is_exhausted || job.runs <= MOST_DEATHS,
+            "job {number} keeps killing processes"
+        );
     }
 
     /// `progress` is the content of a progress record.
@@ -182,7 +209,22 @@ impl Oracle {
 
     fn on_result(&mut self, result: &Record) {
         let number = number_of(result);
-        let state = std::mem::replace(&mut self.jobs[number].state, State::Done(result.id()));
+        let job = &mut self.jobs[number];
+        let is_given_up = result.label(GIVEN_UP).is_some();
+        assert!(
+            !is_given_up || !job.behaviour.can_succeed(),
+            "job {number} is given up although it can succeed"
+        );
+        if let Some(part) = result.label(PART) {
+            let expected = PARTS.get(job.finished_parts).map(usize::to_string);
+            assert_eq!(Some(part), expected.as_deref(), "job {number} repeats or skips a part");
+            job.finished_parts += 1;
+            job.failures = 0;
+            if job.finished_parts < PARTS.len() {
+                return;
+            }
+        }
+        let state = std::mem::replace(&mut job.state, State::Done(result.id()));
         assert!(!matches!(state, State::Done(_)), "job {number} has two results");
         assert_ne!(state, State::Cancelled, "timer {number} has a result although it is cancelled");
         assert!(result.label(INVALID).is_none(), "the database refuses the result of job {number}");
@@ -201,7 +243,17 @@ impl Oracle {
         let state = &mut self.partitions[partition.0 as usize];
         for step in &progress.steps {
             match step {
-                Step::Done(_) => state.work += 1,
+                Step::Done(job) => {
+                    state.work += 1;
+                    let order = Some(log.get(*job)).filter(|it| it.event() == Some("order"));
+                    // The result of the last part follows this record.
+                    let skips_part = order.map(|it| &self.jobs[number_of(it)]).is_some_and(|job| {
+                        job.behaviour == Behaviour::HasParts && job.finished_parts + 1 < PARTS.len()
+                    });
+                    assert!(!skips_part, "transaction {job} is done without one of its parts");
+                }
+                // These two steps begin a job's next part.
+                Step::Failed { job, .. } if progress.steps.contains(&Step::Retry(*job)) => {}
                 Step::Failed { job, retry_after, error } => {
                     let number = number_of(log.get(*job));
                     assert!(
@@ -210,10 +262,19 @@ impl Oracle {
                     );
                     let is_final = error.contains("has failed finally");
                     assert!(
-                        !is_final || retry_after.is_none(),
+                        !is_final || retry_after.is_none() || self.ends_exhausted,
                         "the final failure of job {number} is retried"
                     );
                     let job = &mut self.jobs[number];
+                    job.failures += 1;
+                    assert!(
+                        job.behaviour != Behaviour::NeedsUpgrade,
+                        "job {number} uses an attempt while it waits for an upgrade"
+                    );
+                    assert!(
+                        retry_after.is_some() || !self.ends_exhausted,
+                        "job {number} is parked although a function would end it"
+                    );
                     if retry_after.is_none() && job.state == State::Unfinished {
                         assert!(
                             !job.behaviour.can_succeed(),

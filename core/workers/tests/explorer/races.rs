@@ -69,7 +69,13 @@ fn assert_job_is_lost_after(records_for: impl FnOnce(&Name, MemberId, Mark) -> V
     commit(&mut machine, &mut log, &join.request);
     commit(&mut machine, &mut log, &Request::new("").event("order"));
 
-    let policy = Policy { attempts: 1, backoff: SECOND, max_backoff: SECOND, timeout: SECOND };
+    let policy = Policy {
+        attempts: 1,
+        backoff: SECOND,
+        max_backoff: SECOND,
+        timeout: SECOND,
+        hands_out_exhausted: false,
+    };
     let Some(Effect::Reply(Reply::Taken { attempt, .. })) =
         step(&mut machine, Input::Take(policy)).pop()
     else {

@@ -14,6 +14,14 @@ pub(crate) enum Scenario {
     Databases,
     /// Jobs that fail, hang, conflict or are too large.
     AwkwardJobs,
+    /// Jobs whose attempts get used up, with a function that ends them, while processes are killed and paused.
+    Exhaustion,
+    /// Jobs that run in parts, with or without faults and trials.
+    Parts,
+    /// Jobs that only an upgraded process can read. It joins the old processes, or replaces them.
+    NewChanges,
+    /// A release that subscribes to another type of change is rolled out, back, and out again.
+    AddedChange,
     /// Many jobs with long errors.
     ManyFailures,
     /// A job that kills every process that runs it.
@@ -35,11 +43,15 @@ pub(crate) enum Scenario {
 }
 
 impl Scenario {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::Storm,
         Self::Trials,
         Self::Databases,
         Self::AwkwardJobs,
+        Self::Exhaustion,
+        Self::Parts,
+        Self::NewChanges,
+        Self::AddedChange,
         Self::ManyFailures,
         Self::Poison,
         Self::BrokenProcess,
@@ -64,6 +76,10 @@ impl Scenario {
             Self::Trials => script.trials(),
             Self::Databases => script.databases(),
             Self::AwkwardJobs => script.awkward_jobs(),
+            Self::Exhaustion => script.exhaustion(),
+            Self::Parts => script.parts(),
+            Self::NewChanges => script.new_changes(),
+            Self::AddedChange => script.added_change(),
             Self::ManyFailures => script.many_failures(),
             Self::Poison => script.poison(),
             Self::BrokenProcess => script.broken_process(),
@@ -215,6 +231,62 @@ impl Script {
             self.message();
             self.run(0, 30);
         }
+    }
+
+    fn exhaustion(&mut self) {
+        let options = "threads=5 attempts=3 timeout=200 ends-exhausted";
+        self.add(format!("start first {options}"));
+        for job in
+            ["does=hangs takes=3000", "does=conflicts", "does=oversized", "does=kills-process"]
+        {
+            self.event(job);
+        }
+        self.add("finish");
+        self.add("close first");
+        self.storm("attempts=20 ends-exhausted", &["succeeds", "fails-finally"]);
+        self.event("does=fails");
+    }
+
+    fn parts(&mut self) {
+        let options = self.one_of(&["", "trial=10"]);
+        self.add(format!("start first {options}"));
+        self.event("does=has-parts");
+        self.add("finish");
+        self.add("close first clean");
+        self.storm(options, &["succeeds", "has-parts"]);
+    }
+
+    fn new_changes(&mut self) {
+        let old = 1 + self.below(4);
+        (0..old).for_each(|number| self.add(format!("start p{number} attempts=2")));
+        for round in 0..8 {
+            if round == 4 {
+                self.add("start new upgraded attempts=2");
+            }
+            self.event("does=needs-upgrade");
+            self.lone_event("");
+            self.run(0, 300);
+        }
+        if self.below(3) == 0 {
+            (0..old).for_each(|number| self.add(format!("close p{number} clean")));
+        }
+    }
+
+    fn added_change(&mut self) {
+        (0..=self.below(3)).for_each(|number| self.add(format!("start p{number} changes=2")));
+        self.run(50, 200);
+        self.add("start new changes=3");
+        self.run(200, 400);
+        for round in 0..8 {
+            if round == 3 {
+                let end = self.one_of(&["close", "kill"]);
+                self.add(format!("{end} new"));
+            }
+            self.event("does=has-parts");
+            self.lone_event("");
+            self.run(0, 300);
+        }
+        self.add("start forward changes=3");
     }
 
     fn many_failures(&mut self) {

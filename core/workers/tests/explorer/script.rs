@@ -76,6 +76,8 @@ impl Command<'_> {
             "conflicts" => Behaviour::Conflicts,
             "invalid" => Behaviour::Invalid,
             "oversized" => Behaviour::Oversized,
+            "needs-upgrade" => Behaviour::NeedsUpgrade,
+            "has-parts" => Behaviour::HasParts,
             other => panic!("there is no behaviour {other:?}"),
         }
     }
@@ -160,6 +162,7 @@ impl World {
 
     /// The options are those of [`Options`].
     fn start_process(&mut self, command: &Command<'_>) {
+        self.oracle.ends_exhausted = command.has("ends-exhausted");
         self.start(Options {
             name: command.0[1].to_owned(),
             release: command.number("release").unwrap_or(1),
@@ -169,10 +172,13 @@ impl World {
                 backoff: Duration::from_millis(50),
                 max_backoff: Duration::from_millis(200),
                 timeout: command.time("timeout").unwrap_or(Duration::from_secs(5)),
+                hands_out_exhausted: command.has("ends-exhausted"),
             },
             database_lag: command.time("database-lag"),
             trial_time: command.time("trial"),
             is_broken: command.has("broken"),
+            is_upgraded: command.has("upgraded"),
+            changes: command.number("changes").map(|count| count as usize),
             every: command.time("every"),
             has_function: command.has("function"),
         });
@@ -229,6 +235,9 @@ impl World {
             state,
             runs: 0,
             is_delivered: false,
+            finished_parts: 0,
+            failures: 0,
+            is_exhausted: false,
         });
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::time::{Random, Time, WallTime};
-use waltz_workers::queue::definitions::{Definition, Selection};
+use waltz_workers::queue::definitions::{Definition, Selection, change_event};
 use waltz_workers::queue::format::{Control, MemberId, Name};
 use waltz_workers::results::Output;
 use waltz_workers::{
@@ -17,7 +17,7 @@ use waltz_workers::{
 
 use crate::handlers::Thread;
 use crate::log::{Log, WORKER};
-use crate::oracle::{NEW_EVENT, Oracle};
+use crate::oracle::{NEW_EVENT, Oracle, PARTS};
 use crate::partitions::{Mount, Task};
 use crate::schedule::{ScheduleOracle, Scheduler};
 
@@ -42,6 +42,10 @@ pub(crate) struct Options {
     pub(crate) trial_time: Option<Duration>,
     /// Whether it fails every job.
     pub(crate) is_broken: bool,
+    /// Whether it can read the changes that [`Behaviour::NeedsUpgrade`](crate::oracle::Behaviour) meets.
+    pub(crate) is_upgraded: bool,
+    /// To how many of the [`PARTS`] its definition subscribes. Each is a type of change, named by its index.
+    pub(crate) changes: Option<usize>,
     /// The interval of the schedule that it runs in place of handlers.
     pub(crate) every: Option<Duration>,
     /// Whether it declares that interval as a function.
@@ -55,7 +59,9 @@ impl Options {
             1 => &["order"],
             _ => &["order", NEW_EVENT],
         };
-        let events = events.iter().map(|event| event.to_string()).collect();
+        let changes = PARTS.iter().take(self.changes.unwrap_or(0));
+        let changes = changes.map(|index| change_event("order", Some(&index.to_string())));
+        let events = events.iter().map(|event| event.to_string()).chain(changes).collect();
         Definition { selection: Selection { events, key: Some("customer".to_owned()) }, version: 0 }
     }
 }

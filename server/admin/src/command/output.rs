@@ -14,16 +14,30 @@ use tokio::net::unix::pipe;
 use unicode_width::UnicodeWidthStr;
 use waltz_core::text::escape::{Escaped, escape_json};
 
+/// How much is written to standard output at once: what a pipe holds on Linux.
+const PIPE_BYTES: usize = 64 << 10;
+
 /// The destination of a command's output.
 #[derive(Debug)]
 pub struct Output {
     writer: Writer,
+    /// The last line of JSON, whose memory the next one reuses.
+    json: Vec<u8>,
 }
 
 #[derive(Debug)]
 enum Writer {
     Pipe(BufWriter<Pipe>),
     Kept(Vec<u8>),
+}
+
+impl Writer {
+    fn as_dyn(&mut self) -> &mut dyn Write {
+        match self {
+            Self::Pipe(pipe) => pipe,
+            Self::Kept(text) => text,
+        }
+    }
 }
 
 /// What [`Output::line`] prints: any value as one line, or a [`Table`] as a line for each row.
@@ -60,11 +74,11 @@ impl Output {
 
     /// For commands that are run on behalf of somebody else, who is given the text.
     pub fn kept() -> Self {
-        Self { writer: Writer::Kept(Vec::new()) }
+        Self { writer: Writer::Kept(Vec::new()), json: Vec::new() }
     }
 
     fn to(pipe: Pipe) -> Self {
-        Self { writer: Writer::Pipe(BufWriter::new(pipe)) }
+        Self { writer: Writer::Pipe(BufWriter::with_capacity(PIPE_BYTES, pipe)), json: Vec::new() }
     }
 
     /// What was written, if it was kept.
@@ -75,19 +89,12 @@ impl Output {
         }
     }
 
-    fn writer(&mut self) -> &mut dyn Write {
-        match &mut self.writer {
-            Writer::Pipe(pipe) => pipe,
-            Writer::Kept(text) => text,
-        }
-    }
-
     /// Writes a line of text, or a table. A line feed in the text is escaped like any other control character.
     ///
     /// # Errors
     /// When it can't be written.
     pub fn line(&mut self, text: impl Printable) -> io::Result<()> {
-        text.print(self.writer())
+        text.print(self.writer.as_dyn())
     }
 
     /// Writes an empty line, and then a line of text or a table.
@@ -104,7 +111,7 @@ impl Output {
     /// # Errors
     /// When it can't be written.
     pub fn document(&mut self, text: &str) -> io::Result<()> {
-        writeln!(self.writer(), "{}", text.trim_end())
+        writeln!(self.writer.as_dyn(), "{}", text.trim_end())
     }
 
     /// Writes a value as one line of JSON.
@@ -112,9 +119,9 @@ impl Output {
     /// # Errors
     /// When it can't be written.
     pub fn json(&mut self, value: &impl Serialize) -> io::Result<()> {
-        let mut line = Vec::new();
-        push_json_line(&mut line, value)?;
-        self.writer().write_all(&line)
+        self.json.clear();
+        push_json_line(&mut self.json, value)?;
+        self.writer.as_dyn().write_all(&self.json)
     }
 
     /// Hands everything to the reader.
@@ -122,7 +129,7 @@ impl Output {
     /// # Errors
     /// When it can't be written.
     pub fn flush(&mut self) -> io::Result<()> {
-        self.writer().flush()
+        self.writer.as_dyn().flush()
     }
 }
 
@@ -174,14 +181,23 @@ pub async fn reader_gone() {
     std::future::pending().await
 }
 
-/// Appends a value as one line of JSON, with all control characters escaped.
+/// Appends a value as JSON, with all control characters escaped.
+///
+/// # Errors
+/// When the value has no form as JSON.
+pub fn push_json(out: &mut Vec<u8>, value: &impl Serialize) -> serde_json::Result<()> {
+    let start = out.len();
+    serde_json::to_writer(&mut *out, value)?;
+    escape_json(out, start);
+    Ok(())
+}
+
+/// Like [`push_json`], with a line feed after the value.
 ///
 /// # Errors
 /// When the value has no form as JSON.
 pub fn push_json_line(out: &mut Vec<u8>, value: &impl Serialize) -> serde_json::Result<()> {
-    let start = out.len();
-    serde_json::to_writer(&mut *out, value)?;
-    escape_json(out, start);
+    push_json(out, value)?;
     out.push(b'\n');
     Ok(())
 }

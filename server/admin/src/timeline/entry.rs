@@ -9,9 +9,10 @@ use waltz_client::workers::{Bookkeeping, BookkeepingEntry, DecodedEnvelope, Enve
 use waltz_core::text::duration::format_duration;
 use waltz_core::text::escape::Quoted;
 
+use crate::contents::ShownContents;
 use crate::workers::JobId;
 
-/// An entry shows this many bytes of a transaction's data.
+/// An entry shows this many bytes of data that is not a batch.
 const PREVIEW_BYTES: usize = 200;
 
 /// One step of a timeline.
@@ -26,8 +27,13 @@ pub struct Entry {
     pub kind: &'static str,
     /// A sentence for people.
     pub text: String,
-    /// The error of a failure, or else the beginning of the data.
+    /// The error of a failure, the records of a batch with their entities, or else the beginning of the data.
     pub detail: String,
+    /// Whether `detail` has only a part of the data.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub cut: bool,
+    #[serde(flatten)]
+    pub contents: ShownContents,
 }
 
 impl Entry {
@@ -40,6 +46,8 @@ impl Entry {
             kind,
             text,
             detail,
+            cut: false,
+            contents: ShownContents::default(),
         }
     }
 
@@ -52,8 +60,29 @@ impl Entry {
             (None, Some(event)) => ("event", format!("event {}", Quoted(event))),
             (None, None) => ("event", format!("transaction with header {}", transaction.header())),
         };
-        let detail = describe_bookkeeping(transaction).unwrap_or_else(|| preview(transaction));
-        Self::new(transaction, kind, text, detail)
+        Self::new(transaction, kind, text, String::new())
+    }
+
+    /// Adds the transaction's data. A batch is added whole if it fits into `room`, from which its size is then taken.
+    pub(super) fn add_data(
+        &mut self,
+        transaction: &Transaction,
+        mut contents: ShownContents,
+        room: &mut usize,
+    ) {
+        let data = transaction.loaded_bytes().unwrap_or_default();
+        (self.detail, self.cut) = match (describe_bookkeeping(transaction), &contents.records) {
+            (Some(words), _) => (words, false),
+            (None, Some(records)) if data.len() <= *room => {
+                *room -= data.len();
+                let records = records.iter().map(|it| format!("{}{}", it.prefix(), it.data));
+                (Vec::from_iter(contents.summary.iter().cloned().chain(records)).join(" | "), false)
+            }
+            (None, Some(records)) => (format!("a batch of {} records", records.len()), true),
+            (None, None) => preview(data),
+        };
+        contents.records.take_if(|_| self.cut);
+        self.contents = contents;
     }
 
     /// Describes one of the entries of a `waltz-jobs` record. `attempt` counts from 1.
@@ -115,11 +144,11 @@ fn describe_envelope(envelope: &DecodedEnvelope) -> (&'static str, String) {
     }
 }
 
-fn preview(transaction: &Transaction) -> String {
-    let data = transaction.loaded_bytes().unwrap_or_default();
+/// Returns the beginning of some data, and whether there is more.
+fn preview(data: &[u8]) -> (String, bool) {
     match std::str::from_utf8(data) {
-        Ok(text) if text.len() <= PREVIEW_BYTES => text.to_owned(),
-        Ok(text) => format!("{}…", &text[..text.floor_char_boundary(PREVIEW_BYTES)]),
-        Err(_) => format!("{} bytes of binary data", data.len()),
+        Ok(text) if text.len() <= PREVIEW_BYTES => (text.to_owned(), false),
+        Ok(text) => (format!("{}…", &text[..text.floor_char_boundary(PREVIEW_BYTES)]), true),
+        Err(_) => (format!("{} bytes of binary data", data.len()), true),
     }
 }

@@ -6,7 +6,8 @@ use waltz_client::workers::{Bookkeeping, BookkeepingEntry, DecodedEnvelope, Enve
 use waltz_client::{HistoryOptions, Mark, PartitionId, Transaction, TransactionId};
 
 use super::attempts::Job;
-use super::{Entry, Search, Subject};
+use super::{Entry, NamedKey, Search, Subject};
+use crate::contents::ShownContents;
 use crate::workers::JobId;
 
 /// A larger atomic group is probably a batch of unrelated transactions.
@@ -18,11 +19,21 @@ const MOST_RELATED: usize = 20;
 impl Search<'_> {
     pub(super) async fn visit(&mut self, id: JobId, is_by_group: bool) -> anyhow::Result<()> {
         let Some(transaction) = self.reader.fetch(id).await? else { return Ok(()) };
-        if is_by_group && matches!(self.subject, Subject::Key(key) if key.excludes(&transaction)) {
+        let key = if let Subject::Key(key) = self.subject { Some(key) } else { None };
+        let data = transaction.bytes().await?;
+        let contents = ShownContents::of(&transaction, &data, key.map(NamedKey::name));
+        if is_by_group && key.is_some_and(|key| key.excludes(&transaction, &contents)) {
             return Ok(());
         }
         let envelope = DecodedEnvelope::of(&transaction, &self.workers);
         let mut entry = Entry::of_transaction(&transaction, envelope.as_ref());
+        match key.filter(|key| key.is_only_read_in(&contents)) {
+            Some(key) => {
+                entry.text.push_str(&format!(", with no change of {key}"));
+                entry.contents.entities = contents.entities;
+            }
+            None => entry.add_data(&transaction, contents, &mut self.record_bytes),
+        }
         if is_by_group && envelope.is_none() {
             entry.text.push_str(", in the same atomic group");
         }

@@ -12,6 +12,7 @@ mod reader;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use attempts::Job;
 pub use entry::{Entry, describe_bookkeeping};
@@ -28,6 +29,8 @@ use crate::workers::{JobId, JobLine};
 pub const DEFAULT_SCAN: u64 = 50_000;
 /// The default of [`Limits::transactions`].
 pub const DEFAULT_TRANSACTIONS: usize = 200;
+/// The most data of batches in one timeline. The records of further ones are cut.
+const RECORD_BYTES: usize = 8 << 20;
 
 /// Bounds the work for one timeline.
 #[derive(Debug, Clone, Copy)]
@@ -38,6 +41,8 @@ pub struct Limits {
     pub scan: u64,
     /// How many of the newest transactions that name the subject are shown. Links may add three times as many.
     pub transactions: usize,
+    /// Leaves out this transaction and all newer ones that name a key.
+    pub before: Option<JobId>,
 }
 
 /// Everything that was found about a subject.
@@ -51,6 +56,9 @@ pub struct Timeline {
     pub related: BTreeSet<String>,
     /// The reasons why entries may be missing.
     pub notes: BTreeSet<String>,
+    /// The [`Limits::before`] of the next page, if the subject has older transactions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub older: Option<String>,
 }
 
 /// The current state of a job, timer or message of a timeline.
@@ -84,6 +92,7 @@ pub async fn timeline(
         seen: BTreeSet::new(),
         queue: Vec::new(),
         jobs: BTreeMap::new(),
+        record_bytes: RECORD_BYTES,
         timeline: Timeline::default(),
     };
     match subject {
@@ -115,6 +124,8 @@ struct Search<'a> {
     queue: Vec<(JobId, bool)>,
     /// The visited transactions whose attempts have not been searched yet.
     jobs: BTreeMap<PartitionId, BTreeMap<TransactionId, Job>>,
+    /// How much more data of batches the entries may have.
+    record_bytes: usize,
     timeline: Timeline,
 }
 
@@ -134,7 +145,14 @@ impl Search<'_> {
 
     /// Enqueues the newest transactions that name a key.
     async fn find(&mut self, key: &NamedKey) -> anyhow::Result<()> {
-        let Limits { partition, scan, transactions: most } = self.limits;
+        let Limits { partition, scan, transactions: most, before } = self.limits;
+        // Transactions are ordered by their time, and then by their partition and id.
+        let bound = match before {
+            Some(JobId(partition, id)) => {
+                Some((self.reader.client.fetch(partition, id).await?.time(), partition, id))
+            }
+            None => None,
+        };
         let partitions: Vec<_> = match partition {
             Some(partition) => vec![partition],
             None => (0..self.reader.client.partitions()).map(PartitionId).collect(),
@@ -146,8 +164,18 @@ impl Search<'_> {
         let share = scan.div_ceil(partitions.len() as u64);
         let mut found = BTreeSet::new();
         let mut unscanned = BTreeSet::new();
+        let mut has_older = false;
         for partition in partitions {
-            let end = self.reader.client.end_of(partition).await?;
+            let end = match bound {
+                Some((_, its, id)) if its == partition => Mark::before(id),
+                Some((Some(time), ..)) => {
+                    self.reader
+                        .client
+                        .mark_before(partition, time + Duration::from_micros(1))
+                        .await?
+                }
+                _ => self.reader.client.end_of(partition).await?,
+            };
             let recent = Mark::before(TransactionId(end.count().saturating_sub(share)));
             if recent > Mark::NONE {
                 unscanned.insert(partition);
@@ -166,14 +194,18 @@ impl Search<'_> {
                     for one in
                         page.transactions.iter().filter(|one| is_indexed || key.is_named_by(one))
                     {
-                        found.insert((one.time(), partition, one.id()));
-                        count += 1;
+                        let place = (one.time(), partition, one.id());
+                        if bound.is_none_or(|bound| place < bound) {
+                            found.insert(place);
+                            count += 1;
+                        }
                     }
                     upto = page.after;
                 }
             }
             while found.len() > most {
                 found.pop_first();
+                has_older = true;
                 self.note(format!("only the newest {most} transactions of the subject are shown"));
             }
         }
@@ -183,6 +215,8 @@ impl Search<'_> {
                 ranges(&unscanned)
             ));
         }
+        let oldest = found.first().filter(|_| has_older);
+        self.timeline.older = oldest.map(|(_, partition, id)| JobId(*partition, *id).to_string());
         found.into_iter().for_each(|(_, partition, id)| self.enqueue(JobId(partition, id), false));
         Ok(())
     }

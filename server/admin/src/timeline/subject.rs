@@ -1,10 +1,14 @@
 //! Parses the subject of a timeline, and recognizes the transactions that name it.
 
+use std::fmt;
 use std::str::FromStr;
 
 use serde_json::Value;
+use waltz_client::untyped_entities::Owner;
 use waltz_client::{EventKind, PartitionLocalLock, Query, Transaction};
+use waltz_core::text::escape::Quoted;
 
+use crate::contents::{ShownContents, ShownRecord};
 use crate::workers::JobId;
 
 /// The thing that a timeline is about.
@@ -63,9 +67,34 @@ impl NamedKey {
         }
     }
 
-    /// Whether a transaction names another key of the same kind.
-    pub(super) fn excludes(&self, transaction: &Transaction) -> bool {
-        value_of(transaction, &self.name).is_some_and(|value| value != self.key)
+    pub(super) fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn is(&self, entity: &Owner) -> bool {
+        entity.kind.as_ref() == Some(&self.name) && entity.key == self.key
+    }
+
+    /// Whether a transaction names only other keys of the same kind.
+    pub(super) fn excludes(&self, transaction: &Transaction, contents: &ShownContents) -> bool {
+        let has_kind = contents.entities.iter().any(|it| it.kind.as_ref() == Some(&self.name));
+        match has_kind {
+            true => !contents.entities.iter().any(|entity| self.is(entity)),
+            false => value_of(transaction, &self.name).is_some_and(|value| value != self.key),
+        }
+    }
+
+    /// Whether a decision names this key's entity, and has changed only others.
+    pub(super) fn is_only_read_in(&self, contents: &ShownContents) -> bool {
+        let is_other = |it: &ShownRecord| it.entity.as_ref().is_some_and(|entity| !self.is(entity));
+        contents.entities.iter().any(|entity| self.is(entity))
+            && contents.records.as_ref().is_some_and(|records| records.iter().all(is_other))
+    }
+}
+
+impl fmt::Display for NamedKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", Quoted(&self.name), Quoted(&self.key))
     }
 }
 

@@ -52,7 +52,7 @@ impl<R: AsyncBufRead + Unpin> Lines<R> {
     /// When the input can't be read, or is damaged UTF-16.
     pub(super) async fn next(&mut self) -> io::Result<Option<Line>> {
         loop {
-            if let Some(end) = self.decoded.iter().position(|byte| *byte == b'\n') {
+            if let Some(end) = memchr::memchr(b'\n', &self.decoded) {
                 self.line.add(&self.decoded[..end]);
                 self.decoded.advance(end + 1);
                 return Ok(Some(self.line.end(true)));

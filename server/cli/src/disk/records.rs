@@ -1,6 +1,7 @@
 //! `waltz disk records`: prints a partition's transactions from the journal of a stopped node.
 
 use anyhow::Context;
+use bytes::Bytes;
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
@@ -54,7 +55,8 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
                     continue;
                 }
                 let transaction = Transaction::of_record(record.to_plain())?;
-                let row = Row::of(&transaction, None, Some(record.data()));
+                let data = Bytes::copy_from_slice(record.data());
+                let row = Row::of(&transaction, None, Some(&data));
                 match args.directory.json {
                     true => output.json(&row)?,
                     false => output.line(row)?,

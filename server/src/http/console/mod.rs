@@ -20,34 +20,49 @@ macro_rules! part {
     };
 }
 
-const FILES: [(&str, &str); 21] = [
+const FILES: &[(&str, &str)] = &[
     ("/", include_str!("page/page.html")),
     part!("style.css"),
+    part!("entities.css"),
     part!("main.js"),
+    part!("address.js"),
     part!("api.js"),
     part!("changes.js"),
     part!("cluster.js"),
     part!("cluster-view.js"),
     part!("conflicts-view.js"),
     part!("consumers-view.js"),
+    part!("details.js"),
     part!("dom.js"),
+    part!("entities-view.js"),
+    part!("entity-changes.js"),
+    part!("entity-links.js"),
+    part!("entity-pages.js"),
+    part!("entity-panel.js"),
+    part!("exact-json.js"),
+    part!("filters.js"),
     part!("history-view.js"),
+    part!("ids.js"),
     part!("operate.js"),
     part!("partition-map.js"),
     part!("partitions-view.js"),
     part!("plots.js"),
+    part!("poll.js"),
+    part!("records.js"),
     part!("search.js"),
     part!("service-problems.js"),
     part!("table.js"),
     part!("transactions-view.js"),
+    part!("trouble.js"),
     part!("words.js"),
+    part!("worker-polls.js"),
     part!("workers-view.js"),
 ];
 
 /// The routes of all files.
 pub(super) fn files<S: Clone + Send + Sync + 'static>()
 -> impl Iterator<Item = (&'static str, MethodRouter<S>)> {
-    FILES.into_iter().map(|(path, text)| {
+    FILES.iter().map(|&(path, text)| {
         let kind = match path.rsplit_once('.') {
             Some((_, "js")) => "text/javascript; charset=utf-8",
             Some((_, "css")) => "text/css; charset=utf-8",

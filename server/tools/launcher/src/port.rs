@@ -101,6 +101,9 @@ mod tests {
             // The standard library allows reuse, as servers do.
             let listener = TcpListener::bind(address).expect("it is free");
             TcpStream::connect(address).expect("it listens");
+            // A child that another test is starting has a copy of the socket, which would go on listening.
+            #[cfg(target_os = "linux")]
+            rustix::net::shutdown(&listener, rustix::net::Shutdown::Both).expect("it listens");
             drop(listener);
         }
     }

@@ -109,5 +109,7 @@ fn main() -> ExitCode {
         |request, outcome| report(&arguments, request, outcome),
     );
     println!("{totals}");
-    ExitCode::from(u8::from(!totals.failed.is_empty()))
+    let gap = totals.entities.and_then(|coverage| coverage.check().err());
+    gap.iter().for_each(|gap| println!("{gap}"));
+    ExitCode::from(u8::from(!totals.failed.is_empty() || gap.is_some()))
 }

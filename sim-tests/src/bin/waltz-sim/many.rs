@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use waltz_sim_tests::{ArchiveUse, Doubts, Outcome, Request, run, sweep};
+use waltz_sim_tests::{ArchiveUse, Doubts, EntityCoverage, Outcome, Request, run, sweep};
 
 /// What many runs came to.
 #[derive(Debug, Default)]
@@ -14,6 +14,8 @@ pub(crate) struct Totals {
     committed: u64,
     doubts: Doubts,
     archive: ArchiveUse,
+    /// `None` unless the runs were on entities.
+    pub(crate) entities: Option<EntityCoverage>,
     simulated: Duration,
     elapsed: Duration,
 }
@@ -33,7 +35,8 @@ impl fmt::Display for Totals {
             self.archive,
             simulated / elapsed,
             self.seeds as f64 * 60.0 / elapsed,
-        )
+        )?;
+        self.entities.iter().try_for_each(|coverage| write!(f, ", {coverage}"))
     }
 }
 
@@ -61,6 +64,9 @@ pub(crate) fn run_all(
         totals.committed += summary.committed;
         totals.doubts += summary.doubts;
         totals.archive += summary.archive;
+        if let Some(coverage) = summary.entities {
+            *totals.entities.get_or_insert_default() += coverage;
+        }
         totals.simulated += Duration::from_millis(summary.virtual_ms);
     }
     Totals { elapsed: started.elapsed(), ..totals }

@@ -1,16 +1,17 @@
-//! The processes of a service with two workers: one for short orders, and one for reports that never finish.
+//! The processes of a service with three workers: for short orders, for payments, and for reports that never finish.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::{join, select};
+use futures_util::future::{join, join3, select};
 use madsim::time::sleep;
 use tokio::sync::{Semaphore, oneshot};
 use waltz_client::workers::{FinalFailure, Job, Worker, WorkerError, WorkerOptions, WorkerStart};
 use waltz_client::{AppendRequest, CallbackError, Client, ClientConfig, NoDatabase};
 use waltz_runtime_sim::{Crash, SimWorld};
 
+use super::payments;
 use crate::jobs::PAUSE;
 use crate::workloads::service_host;
 
@@ -126,7 +127,11 @@ impl Fleet {
                 join(self.hold_reports(&worker, process), close(&worker)).await;
             }
         };
-        join(orders, reports).await;
+        let payments = async {
+            let worker = open(payments::options()).await;
+            join(payments::handle(&worker, process == BROKEN), close(&worker)).await;
+        };
+        join3(orders, reports, payments).await;
     }
 
     /// Returns the reports unfinished, so that they outlive the close.

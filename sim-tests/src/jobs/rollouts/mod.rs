@@ -5,6 +5,7 @@
 
 mod bookkeeping;
 mod fleet;
+mod payments;
 mod schedules;
 
 use std::pin::pin;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use fleet::{Fleet, LEASE, NEWEST, ORDERS, PROCESSES, ReportAttempt};
-use futures_util::future::{join, join_all, join3, select};
+use futures_util::future::{join, join_all, join4, select};
 use madsim::time::sleep;
 use waltz_client::workers::{Unpark, WorkerStatus};
 use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId};
@@ -54,10 +55,11 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
         let fleet = &fleet;
         let mut random = host.random();
         let client = &Client::connect_on(host.runtime(), config, NoDatabase::newest()).await?;
-        let disturb = join3(
+        let disturb = join4(
             schedules::operate(client, Random::new(random.bits())),
             roll_out(fleet, Random::new(random.bits())),
             produce(client, Random::new(random.bits())),
+            payments::produce(client, Random::new(random.bits())),
         );
         select(Box::pin(disturb), pin!(sleep(storm))).await;
         // A cluster that does not recover is reported by the caller.
@@ -66,6 +68,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
         let (of_schedules, of_orders) =
             join(schedules::check(client, random.bits()), check_orders_finish(client)).await;
         of_orders.context("beside a broken process").and(of_schedules)?;
+        payments::check(client).await?;
         if choice == 0 {
             check_long_job(fleet, client, &mut random).await?;
         }

@@ -1,6 +1,6 @@
 //! Tests `waltz append` with lines from standard input, and how commands react to a closed standard output.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Seek, Write};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 
@@ -41,6 +41,20 @@ fn lines_are_data_however_they_were_saved() {
     assert_eq!(negative.status.code(), Some(0));
     let feed = node.run(["feed", "--partition=1", "--data", "--json"]);
     assert_eq!(fed(&feed), [json!({"id": 0, "header": 0, "data": "-5 EUR"})]);
+}
+
+#[test]
+fn long_lines_from_a_file_are_not_sent_faster_than_the_node_commits_them() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &[]);
+    let mut lines = tempfile::tempfile().unwrap();
+    lines.write_all(("x".repeat(512 << 10) + "\n").repeat(300).as_bytes()).unwrap();
+    lines.rewind().unwrap();
+    let mut append = Command::new(WALTZ);
+    append.args(["append", "--partition=0", "-", &format!("--server={}", node.address)]);
+    let output = append.stdin(lines).output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    assert_eq!(fed(&node.run(["feed", "--partition=0", "--json"])).len(), 300);
 }
 
 #[test]

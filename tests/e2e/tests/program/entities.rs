@@ -33,11 +33,18 @@ async fn a_feed_shows_the_records_of_a_batch() {
     let site = Site::new();
     let node = node_with_entity(&site).await;
     let text = stdout(&done(node.run(["feed", "--partition=0", "--data"])));
-    assert!(text.contains("[counter key.0=a]  batch of 2 | 0: 5 | 0: -2\n"), "{text}");
+    assert!(
+        text.contains("[counter key.0=a]  batch of 2 | counter=a: 5 | counter=a: -2\n"),
+        "{text}"
+    );
     let row = json_lines(&done(node.run(["feed", "--partition=0", "--data", "--json"]))).remove(1);
+    let entity = json!({ "kind": "counter", "key": "a" });
     assert_eq!(
         row["records"],
-        json!([{ "header": 0, "data": "5" }, { "header": 0, "data": "-2" }])
+        json!([
+            { "header": 0, "data": "5", "entity": entity },
+            { "header": 0, "data": "-2", "entity": entity },
+        ])
     );
     assert!(row["data"].as_str().unwrap().starts_with("WBAT"), "{row}");
 }

@@ -28,6 +28,7 @@ mod deploy;
 mod disk;
 mod drill;
 mod entities;
+mod entity_commands;
 #[path = "../shared/ext4_disk.rs"]
 mod ext4_disk;
 mod failover;
@@ -52,6 +53,8 @@ mod memory_limit;
 mod metadata_copy;
 mod metadata_quorum;
 mod missing_nodes;
+#[path = "../../../../examples/marketplace/rust/money.rs"]
+mod money;
 mod old_data;
 mod old_releases;
 mod on_call;

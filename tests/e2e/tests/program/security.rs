@@ -99,6 +99,9 @@ async fn everyone_may_do_what_their_role_allows_and_no_more() {
     assert_succeeds(&run(&address, &writer, &CONSUME));
     assert_succeeds(&run(&address, &reader, &READ));
     assert_fails(&run(&address, &writer, &TRIM), 5, "this requires the role admin");
+    let repair = ["entity", "repair", "account", "ada", "0", "--skip", "--reason=typo", "--yes"];
+    assert_fails(&run(&address, &writer, &repair), 5, "this requires the role admin");
+    assert_fails(&run(&address, &admin, &repair), 1, "no entities of the kind");
     assert_succeeds(&run(&address, &admin, &TRIM));
     assert_succeeds(&run(&address, &admin, &APPEND));
 

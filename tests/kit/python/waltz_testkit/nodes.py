@@ -24,6 +24,8 @@ class Node:
     """The node's `HOST:PORT`, which stays the same when it restarts."""
     http: str | None
     """The `HOST:PORT` of its HTTP interface, if it has the flag `--http`."""
+    listeners: dict[str, str]
+    """The `HOST:PORT` of each listener, by the name of its flag."""
     process: "subprocess.Popen[str]"
 
     def __init__(
@@ -95,22 +97,25 @@ class Node:
         assert output is not None
         # The node prints one line when it is ready. If it exits first, the line is empty.
         if select.select([output], [], [], self._timeout)[0] and (line := output.readline()):
-            ready = json.loads(line)
-            self.address = ready["listen"]
-            self.http = ready.get("http")
+            self.listeners = json.loads(line)
+            self.address = self.listeners["listen"]
+            self.http = self.listeners.get("http")
             return True
         self.kill()
         return False
 
 
 @contextlib.contextmanager
-def three_nodes(program: str | Path, folder: str | Path, *cluster_flags: str) -> Iterator[list[Node]]:
-    """Runs a cluster with three replicas. Its first node gets `cluster_flags`, such as `--partitions`."""
+def three_nodes(
+    program: str | Path, folder: str | Path, *cluster_flags: str, node_flags: Sequence[str] = ()
+) -> Iterator[list[Node]]:
+    """Runs a cluster with three replicas. Its first node gets `cluster_flags`, and every node `node_flags`."""
     with contextlib.ExitStack() as running:
-        first = running.enter_context(Node(program, folder, "--node=1", "--replicas=3", *cluster_flags, name="node-1"))
+        flags = ["--node=1", "--replicas=3", *cluster_flags, *node_flags]
+        first = running.enter_context(Node(program, folder, *flags, name="node-1"))
         nodes = [first]
         for number in 2, 3:
-            flags = f"--node={number}", f"--coordinator={first.address}"
+            flags = [f"--node={number}", f"--coordinator={first.address}", *node_flags]
             nodes.append(running.enter_context(Node(program, folder, *flags, name=f"node-{number}")))
         yield nodes
 

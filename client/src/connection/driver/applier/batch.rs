@@ -12,7 +12,7 @@ use waltz_protocol::time::Time;
 use waltz_runtime::Timer;
 
 use super::committed::{Committed, poll_deadlines, report_overdue};
-use super::{Applier, history, read_model};
+use super::{Applier, history};
 use crate::connection::database_hold::check_server;
 use crate::connection::driver::Event;
 use crate::connection::dynamic::Fed;
@@ -52,9 +52,9 @@ impl<T: Timer> Applier<T> {
                     runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
                     return (0, Err(error));
                 }
-                match &self.searcher {
-                    Some(searcher) => {
-                        Box::pin(read_model::apply(searcher, &*self.callbacks, fed, batch)).await
+                match &mut self.read_model {
+                    Some(read_model) => {
+                        Box::pin(read_model.apply(&*self.callbacks, fed, batch)).await
                     }
                     None => self.callbacks.apply(fed, batch).await,
                 }
@@ -159,7 +159,13 @@ impl<T: Timer> Applier<T> {
         let partition = self.partition;
         let id = mark.next();
         let remedy = failure.and_then(|_| self.remedy(id));
-        let stall = failure.map(|why| Stall { id, why: why.clone(), remedy: remedy.clone() });
+        let newest_repair = self.read_model.as_ref().map_or(Mark::NONE, |it| it.newest_repair);
+        let stall = failure.map(|why| Stall {
+            id,
+            why: why.clone(),
+            remedy: remedy.clone(),
+            newest_repair,
+        });
         let before = self.shared.standstills.set(partition, stall);
         let is_new = before.is_none_or(|it| it.id != id || it.remedy != remedy);
         // Waiting for a newer version is a normal part of an upgrade.
@@ -171,10 +177,9 @@ impl<T: Timer> Applier<T> {
     }
 
     /// The setting that would get a database integration past the transaction `id` of the current batch.
-    fn remedy(&self, id: TransactionId) -> Option<Remedy> {
-        // A read model skips nothing. Its errors say when it needs a repair.
-        if self.searcher.is_some() {
-            return None;
+    fn remedy(&mut self, id: TransactionId) -> Option<Remedy> {
+        if let Some(read_model) = &mut self.read_model {
+            return read_model.remedy.take();
         }
         let (failed, value) = self.callbacks.rejection(self.partition, id)?;
         let failed = self.batch.iter().find(|one| one.id() == failed)?;

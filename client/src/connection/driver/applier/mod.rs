@@ -19,6 +19,7 @@ use std::task::Poll;
 pub(crate) use committed::{Committed, Owned};
 pub(crate) use history::HistoryCheck;
 use history::verify;
+use read_model::ReadModel;
 pub(crate) use read_model::Searcher;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use waltz_core_client::{Attachment, LogFork};
@@ -101,7 +102,7 @@ pub(crate) struct Applier<T: Timer> {
     logs_slow_batches: bool,
     trials: Option<Arc<Queue>>,
     /// Set if the callbacks are a read model.
-    searcher: Option<Searcher>,
+    read_model: Option<ReadModel>,
     /// Set if the callbacks are a database integration.
     history: Option<HistoryCheck>,
     timer: T,
@@ -135,7 +136,7 @@ impl<T: Timer> Applier<T> {
             last_check: None,
             logs_slow_batches,
             trials: None,
-            searcher: None,
+            read_model: None,
             history: None,
             timer,
         }
@@ -147,7 +148,7 @@ impl<T: Timer> Applier<T> {
     }
 
     pub(super) fn with_searcher(mut self, searcher: Option<Searcher>) -> Self {
-        self.searcher = searcher;
+        self.read_model = searcher.map(ReadModel::new);
         self
     }
 

@@ -182,9 +182,16 @@ fn trimmed_during_a_read() -> Result<World, Broken> {
         world.finish_read();
     }
     world.drain_without_reads()?;
-    world.with_server(|server, cx, out| server.trim_due(cx, true, out))?;
+    world.with_server(apply_retention)?;
     world.drain_without_reads()?;
     Ok(world)
+}
+
+/// Trims what is due, with a coordinator that confirms the consumers at once.
+fn apply_retention(server: &mut PartitionServer, cx: &mut Context<'_>, out: &mut PartitionOutputs) {
+    while server.trim_due(cx, true, out) {
+        server.on_consumers_read(true);
+    }
 }
 
 #[test]
@@ -220,7 +227,7 @@ fn retention_keeps_the_consumed_records_of_the_window_that_are_not_read_yet() ->
     let instructions = Instructions { kept_for: [mark(RECORDS)].into(), ..Instructions::default() };
     world.with_server(|server, cx, out| server.on_instructions(cx, hint, instructions, out))?;
     for _ in 0..2 {
-        world.with_server(|server, cx, out| server.trim_due(cx, true, out))?;
+        world.with_server(apply_retention)?;
         world.drain()?;
     }
     assert_eq!(world.measure().start, mark(RECORDS - WINDOW.records));

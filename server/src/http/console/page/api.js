@@ -19,29 +19,45 @@ export function useToken(token) {
   else sessionStorage.removeItem(KEPT);
 }
 
-/** Gets a value, or posts one and gets the answer. */
-export async function ask(path, value) {
+/**
+ * Gets the text of an answer, or posts a value first. `signal` drops the request, and `timeout` is in milliseconds.
+ * The default is longer than the node's own limits.
+ */
+async function askText(path, value, { signal, timeout = 60000 } = {}) {
   const headers = { Accept: 'application/json' };
   const token = sessionStorage.getItem(KEPT);
   if (token) headers.Authorization = `Bearer ${token}`;
   if (value) headers['Content-Type'] = 'application/json';
-  const request = { method: value ? 'POST' : 'GET', headers, body: value && JSON.stringify(value) };
-  let answer;
+  const request = { method: value ? 'POST' : 'GET', headers, body: value && JSON.stringify(value), cache: 'no-store' };
+  let [answer, text] = [];
   try {
-    answer = await fetch(new URL(`.${path}`, document.baseURI), { ...request, cache: 'no-store' });
+    const signals = [AbortSignal.timeout(timeout), signal].filter(Boolean);
+    answer = await fetch(new URL(`.${path}`, document.baseURI), { ...request, signal: AbortSignal.any(signals) });
+    text = await answer.text();
   } catch {
-    throw new Unanswered('this node does not answer; the console of any other one shows the same');
+    throw new Unanswered(`this node does not answer${value ? ', and may have received the request' : ''}`);
   }
-  const told = await answer.json().catch(() => ({}));
-  if (!answer.ok) throw new Unanswered(told.error ?? `the node answered with the status ${answer.status}`, answer.status);
+  if (!answer.ok) throw new Unanswered(parsed(text)?.error ?? `the node answered with the status ${answer.status}`, answer.status);
+  return text;
+}
+
+/** Like `askText`, for the answer's value. The option `parse` takes the place of `JSON.parse`. */
+export async function ask(path, value, options) {
+  const told = parsed(await askText(path, value, options), options?.parse);
+  if (told === undefined) throw new Unanswered('the answer is not JSON; if a proxy wants you to sign in again, reload the page');
   return told;
 }
 
+function parsed(text, parse = JSON.parse) {
+  try {
+    return parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
 /** Where the routes of a log's partition begin. A log's name is one part of the path, whatever is in it. */
-export const placeOf = (log, partition) => `/v1/logs/${encodeURIComponent(log)}/partitions/${partition}`;
+export const placeOf = (log, partition) => `/v1/logs/${encodeURIComponent(log)}/partitions/${encodeURIComponent(partition)}`;
 
-const workersOf = (log) => `/v1/logs/${encodeURIComponent(log)}/workers`;
+export const workersOf = (log) => `/v1/logs/${encodeURIComponent(log)}/workers`;
 export const pathOf = (log, worker) => `${workersOf(log)}/${encodeURIComponent(worker)}`;
-
-/** Lists the workers of a log, each with the log's name. */
-export const readWorkers = async (log) => (await ask(workersOf(log))).workers.map((worker) => ({ ...worker, log }));

@@ -1,14 +1,17 @@
 // The first view: what is wrong, the last hour, what has just happened, every partition as a dot, and the nodes.
 
-import { button, make, renew } from './dom.js';
+import { button, linkTo, make, renew } from './dom.js';
 import { operate } from './operate.js';
 import { PartitionMap } from './partition-map.js';
 import { Plots } from './plots.js';
-import { WorkerProblems, problemItem, stallProblem } from './service-problems.js';
+import { problemItem, stallProblem, workerProblems } from './service-problems.js';
 import { clock, count, number } from './words.js';
+import { WorkerPolls } from './worker-polls.js';
 
 /** The findings of this check are shown from `cluster.stalls`, with links. */
 const STALL_CHECK = 'services apply the log';
+/** So many logs are named at first sight. */
+const LISTED_LOGS = 12;
 
 export class ClusterView {
   name = 'cluster';
@@ -19,7 +22,10 @@ export class ClusterView {
   #plots = new Plots();
   #nodes = make('tbody', '');
   #sum = make('p', 'quiet');
-  #workers = new WorkerProblems();
+  #logs = make('div', 'logs');
+  #workers = new WorkerPolls(workerProblems, () => this.update(this.#cluster));
+  #cluster;
+  #toldLogs = '';
   #told = '';
 
   constructor() {
@@ -29,19 +35,28 @@ export class ClusterView {
     this.element = make('div', 'cluster',
       make('section', 'wide', make('h2', '', 'What is wrong'), this.#wrong),
       make('section', 'wide', make('h2', '', 'The last hour'), this.#plots.element),
-      make('section', '', make('h2', '', 'Partitions'), this.#map.element, this.#sum),
+      make('section', '', make('h2', '', 'Partitions'), this.#map.element, this.#sum, this.#logs),
       make('section', '', make('h2', '', 'What happened while you watched'), this.#events),
       make('section', 'wide', make('h2', '', 'Nodes'), table));
     this.#events.setAttribute('aria-live', 'polite');
   }
 
+  get polls() {
+    return this.#workers.all;
+  }
+
   update(cluster) {
-    const isKnown = cluster.nodes.length > 0;
+    const { isKnown } = cluster;
+    this.#cluster = cluster;
+    this.#workers.watch(cluster.workerLogs);
+    this.#showLogs(cluster);
     this.#map.update(cluster.partitions);
     this.#plots.update(cluster.trend);
-    const open = cluster.partitions.filter((partition) => partition.open).length;
+    const open = cluster.partitions.length - cluster.closed;
     this.#sum.textContent = isKnown ? `${number(open)} of ${count(cluster.partitions.length, 'partition')} in ${count(cluster.logs.length, 'log')} ${open === 1 ? 'takes' : 'take'} appends` : 'The node is being asked …';
-    const problems = [...cluster.stalls.map(stallProblem), ...this.#workers.poll(cluster.workerLogs)];
+    const problems = [...cluster.stalls.map(stallProblem), ...this.#workers.values.flat()];
+    if (cluster.isOld) problems.push({ kind: 'late', text: 'This list may be incomplete, because the page is out of date.' });
+    else if (!this.#workers.isComplete) problems.push({ kind: 'quiet', text: 'The workers are being read …' });
     // What is the same stays as it is: somebody may be reading or about to click.
     const told = JSON.stringify([cluster.wrong, problems, cluster.nodes, cluster.events, cluster.partitions.map((partition) => [partition.owner, partition.replicas.map((replica) => [replica.node, replica.state])])]);
     if (told === this.#told || !isKnown) return;
@@ -66,6 +81,24 @@ export class ClusterView {
     items.push(...problems.map(problemItem));
     if (!items.length) items.push(make('li', 'well', 'Nothing is wrong.'));
     this.#wrong.replaceChildren(...items);
+  }
+
+  /** Names the logs, those with closed partitions first. */
+  #showLogs(cluster) {
+    const logs = new Map(cluster.logs.map(({ log }) => [log, { log, all: 0, closed: 0 }]));
+    for (const { log, open } of cluster.partitions) {
+      logs.get(log).all += 1;
+      logs.get(log).closed += open ? 0 : 1;
+    }
+    const sorted = [...logs.values()].sort((one, other) => other.closed - one.closed);
+    const told = JSON.stringify(sorted);
+    if (told === this.#toldLogs) return;
+    this.#toldLogs = told;
+    const lines = sorted.map(({ log, all, closed }) =>
+      make('div', closed ? 'wrong-text' : '', linkTo('partitions', { log }, log), `: ${count(all, 'partition')}${closed ? `, ${number(closed)} closed` : ''}`));
+    const rest = lines.splice(LISTED_LOGS);
+    if (rest.length) lines.push(make('details', '', make('summary', '', `and ${number(rest.length)} more`), ...rest));
+    this.#logs.replaceChildren(...lines);
   }
 
   #showEvents(events) {

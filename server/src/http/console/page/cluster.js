@@ -28,6 +28,10 @@ export function wordsFor(partition) {
 }
 
 export class Cluster {
+  /** The node that has answered. */
+  node;
+  /** Whether anything that the page shows is out of date. */
+  isOld = false;
   nodes = [];
   logs = [];
   wrong = [];
@@ -36,6 +40,8 @@ export class Cluster {
   partitions = [];
   /** A row for each consumer of each partition. */
   consumers = [];
+  /** The names of the logs that have workers. */
+  workerLogs = [];
   /** Committed transactions a second, of all partitions. */
   rate = 0;
   /** What has happened since this page was opened, the newest first. */
@@ -47,6 +53,7 @@ export class Cluster {
 
   /** Takes in what the node tells at a moment. */
   update(told, now) {
+    this.node = told.node;
     this.wrong = told.wrong;
     this.stalls = told.stalled_services ?? [];
     this.nodes = told.nodes;
@@ -65,18 +72,25 @@ export class Cluster {
     });
     this.consumers = this.partitions.flatMap((partition) =>
       (partition.consumers ?? []).map((consumer) => ({ ...consumer, log: partition.log, partition: partition.partition, key: `${partition.key}/${consumer.name}` })));
+    // A closed partition does not report its consumers, so its log stays on the list.
+    const unknown = this.partitions.filter(({ log, open }) => !open && this.workerLogs.includes(log));
+    this.workerLogs = [...new Set([...this.consumers.filter(({ name }) => /^worker(-state)?\./.test(name)), ...unknown].map(({ log }) => log))].sort();
     this.events = changes(this.#before, this, this.events, now);
     this.#before = { now, nodes: this.nodes, partitions: new Map(this.partitions.map((partition) => [partition.key, partition])) };
   }
 
-  /** The names of the logs that have workers. */
-  get workerLogs() {
-    return new Set(this.consumers.filter(({ name }) => /^worker(-state)?\./.test(name)).map(({ log }) => log));
+  get isKnown() {
+    return this.#before !== undefined;
+  }
+
+  /** How many partitions take no appends. */
+  get closed() {
+    return this.partitions.filter((partition) => !partition.open).length;
   }
 
   /** Whether something changes so fast that it is worth looking more often. */
   get isMoving() {
-    return this.events.some((event) => event.isOpen) || this.partitions.some((partition) => !partition.open);
+    return this.events.some((event) => event.isOpen) || this.closed > 0;
   }
 
   /** Keeps how far all logs are, and gives back the same of a while ago. */

@@ -1,13 +1,14 @@
 // The locks that refuse most transactions: where a service stands in its own way.
 
+import { go, remember } from './address.js';
 import { ask } from './api.js';
-import { escaped, labelled, make } from './dom.js';
+import { labelled, make } from './dom.js';
+import { Filters } from './filters.js';
+import { Poll } from './poll.js';
 import { Table } from './table.js';
 import { number, rate } from './words.js';
 
-/** How often to ask, in milliseconds. */
-const EVERY = 2000;
-/** Where this tab keeps the names of locks. */
+/** Where this tab keeps the names of locks, for addresses that have none. */
 const KEPT = 'waltz-lock-names';
 
 const COLUMNS = [
@@ -24,39 +25,53 @@ export class ConflictsView {
   title = 'Conflicts';
   #why = make('p', 'quiet');
   #before = new Map();
-  #asked = -Infinity;
+  #filters;
+  #poll = new Poll('the conflicts', (signal) => this.#read(signal), () => this.#list());
+  polls = [this.#poll];
   /** How locks are called, by their hashes; undefined where no name fits. */
   #called = new Map();
 
   constructor() {
-    this.table = new Table('Locks', COLUMNS, (row) => {
-      location.hash = `transactions?${new URLSearchParams({ log: row.log, partition: row.partition, lock: row.name ?? row.lock, upto: row.id })}`;
-    });
-    this.find = make('input', '');
-    this.find.type = 'search';
-    this.find.placeholder = 'Filter: a log, a lock';
-    this.find.setAttribute('aria-label', 'Only locks with these words');
-    this.find.addEventListener('input', () => this.table.filter(this.find.value));
+    this.table = new Table('Locks', COLUMNS, (row) => go('transactions', { log: row.log, partition: row.partition, lock: row.name ?? row.lock, upto: row.id }));
+    this.#filters = new Filters(this.table, 'Filter: a log, a lock', () => this.#list());
+    this.find = this.#filters.find;
     this.names = make('input', '');
-    Object.assign(this.names, { placeholder: 'account, order', value: sessionStorage.getItem(KEPT) ?? '', title: 'Names of your application’s locks: the log has only their hashes' });
+    Object.assign(this.names, { placeholder: 'account, order', title: 'Names of your application’s locks: the log has only their hashes' });
     this.names.addEventListener('change', () => {
       sessionStorage.setItem(KEPT, this.names.value);
-      this.#called.clear();
-      this.#asked = -Infinity;
-      this.update();
+      this.#rename();
     });
-    const tools = make('div', 'tools', this.find, labelled('My locks are called', this.names));
+    const tools = make('div', 'tools', ...this.#filters.elements, labelled('My locks are called', this.names));
     this.element = make('section', 'listing', tools, this.#why, this.table.element);
   }
 
-  async update() {
-    if (performance.now() - this.#asked < EVERY) return;
-    this.#asked = performance.now();
-    const locks = await this.#ask().catch((error) => error);
-    if (locks instanceof Error) {
-      this.#why.textContent = escaped(locks.message);
-      return;
-    }
+  show(parameters) {
+    this.#filters.show(parameters);
+    this.names.value = parameters.get('names') ?? sessionStorage.getItem(KEPT) ?? '';
+    this.#rename();
+    this.#list();
+  }
+
+  update(cluster) {
+    this.#filters.update(cluster);
+  }
+
+  #rename() {
+    remember({ names: this.names.value });
+    this.#called.clear();
+    this.#poll.again();
+  }
+
+  #list() {
+    const rows = this.#poll.value?.filter(({ log }) => this.#filters.hasLog(log));
+    this.table.set(rows ?? []);
+    if (!rows) this.#why.textContent = 'The node is being asked …';
+    else if (!rows.length) this.#why.textContent = 'No lock has refused a transaction since the partitions have their servers.';
+    else this.#why.textContent = 'Open a lock to see the transactions that change it. The log has only hashes of locks: say how yours are called, and they are shown as account:7.';
+  }
+
+  async #read(signal) {
+    const locks = await this.#ask(signal);
     const now = performance.now();
     const rows = locks.map((lock) => {
       const key = `${lock.log}/${lock.partition}/${lock.lock}`;
@@ -65,24 +80,20 @@ export class ConflictsView {
       return { ...lock, name: this.#called.get(lock.lock), key, now, rate: before ? (grown * 1000) / (now - before.now) : 0 };
     });
     this.#before = new Map(rows.map((row) => [row.key, row]));
-    this.#why.textContent = rows.length
-      ? 'Open a lock to see the transactions that change it. The log has only hashes of locks: say how yours are called, and they are shown as account:7.'
-      : 'No lock has refused a transaction since the partitions have their servers.';
-    this.table.set(rows);
+    return rows;
   }
 
   /** Asks for the locks. Names are looked for once, as that takes a while. */
-  async #ask() {
-    const locks = await ask('/v1/hot-locks');
+  async #ask(signal) {
+    const locks = await ask('/v1/hot-locks', undefined, { signal });
     const names = this.names.value.split(/[\s,]+/).filter(Boolean);
     if (!names.length || locks.every((lock) => this.#called.has(lock.lock))) return locks;
-    const named = await ask(`/v1/hot-locks?${new URLSearchParams(names.map((name) => ['name', name]))}`);
+    const named = await ask(`/v1/hot-locks?${new URLSearchParams(names.map((name) => ['name', name]))}`, undefined, { signal });
     for (const lock of named) this.#called.set(lock.lock, lock.name);
     return named;
   }
 
   close() {
-    this.find.value = '';
-    this.table.filter('');
+    this.#filters.clearWords();
   }
 }

@@ -1,6 +1,8 @@
 // The registered consumers of all partitions, the ones furthest behind first.
 
+import { go } from './address.js';
 import { make } from './dom.js';
+import { Filters } from './filters.js';
 import { Table } from './table.js';
 import { count, number, span } from './words.js';
 
@@ -17,28 +19,35 @@ export class ConsumersView {
   name = 'consumers';
   title = 'Consumers';
   #count = make('output', 'quiet');
+  #filters;
+  #cluster;
 
   constructor() {
-    this.table = new Table('Consumers', COLUMNS, (row) => {
-      location.hash = `partitions?${new URLSearchParams({ log: row.log, partition: row.partition })}`;
-    });
-    this.find = make('input', '');
-    this.find.type = 'search';
-    this.find.placeholder = 'Filter: a name, a log';
-    this.find.setAttribute('aria-label', 'Only consumers with these words');
-    this.find.addEventListener('input', () => this.table.filter(this.find.value));
-    this.element = make('section', 'listing', make('div', 'tools', this.find, this.#count), this.table.element);
+    this.table = new Table('Consumers', COLUMNS, ({ log, partition }) => go('partitions', { log, partition }));
+    this.#filters = new Filters(this.table, 'Filter: a name, a log', () => this.update(this.#cluster));
+    this.find = this.#filters.find;
+    this.element = make('section', 'listing', make('div', 'tools', ...this.#filters.elements, this.#count), this.table.element);
+  }
+
+  show(parameters) {
+    this.#filters.show(parameters);
   }
 
   update(cluster) {
-    this.table.set(cluster.consumers);
-    this.#count.textContent = cluster.consumers.length
-      ? count(cluster.consumers.length, 'registered consumer')
-      : 'No consumer is registered. What a registered one has not applied is not trimmed by age or size.';
+    this.#cluster = cluster;
+    this.#filters.update(cluster);
+    this.table.set(cluster.consumers.filter(({ log }) => this.#filters.hasLog(log)));
+    const { shown, all } = this.table;
+    if (!cluster.isKnown) return;
+    if (!all && !cluster.closed) {
+      this.#count.textContent = 'No consumer is registered. What a registered one has not applied is not trimmed by age or size.';
+      return;
+    }
+    const missing = cluster.closed ? '; those of closed partitions may be missing' : '';
+    this.#count.textContent = `${shown < all ? `${number(shown)} of ` : ''}${count(all, 'registered consumer')}${missing}`;
   }
 
   close() {
-    this.find.value = '';
-    this.table.filter('');
+    this.#filters.clearWords();
   }
 }

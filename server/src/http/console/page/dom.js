@@ -1,5 +1,7 @@
 // Makes elements. Whatever users wrote comes in as text, and never as markup.
 
+import { addressOf } from './address.js';
+
 /** Characters that could hide or reorder text; the same as `is_control` in core/protocol/src/text/escape.rs. */
 const CONTROL = /[\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu;
 const SHORT_ESCAPES = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
@@ -30,7 +32,7 @@ export function button(text, act, title = '') {
 
 /** A link to a view of this page. */
 export function linkTo(view, parameters, text) {
-  return Object.assign(make('a', '', text), { href: `#${view}?${new URLSearchParams(parameters)}` });
+  return Object.assign(make('a', '', text), { href: addressOf(view, parameters) });
 }
 
 /** A field with its name before it. */

@@ -1,72 +1,81 @@
 // Puts the page together: it asks the node how the cluster is, again and again, and shows one of the views.
 
-import { Unanswered, ask, hasToken, useToken } from './api.js';
+import { parameters, remember, viewName } from './address.js';
+import { ask, hasToken, useToken } from './api.js';
 import { Cluster } from './cluster.js';
-import { at, escaped, make } from './dom.js';
+import { at, linkTo, make } from './dom.js';
 import { ClusterView } from './cluster-view.js';
 import { ConflictsView } from './conflicts-view.js';
 import { ConsumersView } from './consumers-view.js';
+import { EntitiesView } from './entities-view.js';
 import { HistoryView } from './history-view.js';
 import { PartitionsView } from './partitions-view.js';
+import { Poll } from './poll.js';
 import { TransactionsView } from './transactions-view.js';
+import { otherConsoles, outOfDate, showTrouble } from './trouble.js';
 import { rate } from './words.js';
 import { WorkersView } from './workers-view.js';
 
 /** How often to ask, in milliseconds: usually, and while partitions move. */
 const USUALLY = 1000;
-const MOVING = 250;
+const MOVING = 100;
 /** And so much later for each partition: a large cluster has much to tell. */
 const REST = 0.2;
+const LONGEST_REST = 2000;
 /** How often to ask for the last hour. */
-const TREND = 5000;
-/** So many other nodes are offered when this one is lost. */
-const MOST_LINKS = 3;
+const TREND = 3000;
+/** A request on a dead connection is replaced after so long. */
+const TIMEOUT = 15000;
+/** How often due polls are started, and the age of their answers is checked. */
+const TICK = 200;
 
 const cluster = new Cluster();
-const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView(), new WorkersView(), new HistoryView()];
+const views = [new ClusterView(), new PartitionsView(), new ConsumersView(), new ConflictsView(), new TransactionsView(), new WorkersView(), new HistoryView(), new EntitiesView()];
+const [firstView] = views;
+/** Takes the place of a view whose address names something that does not exist. */
+const notFound = { title: 'Not found', element: make('p', 'not-found'), update() {} };
+notFound.element.setAttribute('role', 'alert');
 let shown;
-let nextLook;
-let lookedBack = 0;
-let troubleShown;
+/** Why the address can't be shown. */
+let fault;
+/** Whether the node has failed to report on the cluster since its last current answer. */
+let wasSilent = false;
 
-function showTrouble(text, ...links) {
-  at('trouble').hidden = !text;
-  if (text !== troubleShown) at('trouble').replaceChildren(escaped(text ?? ''), ...links);
-  troubleShown = text;
-}
-
-/** Links to this view on the other nodes that were up at the last look. */
-function otherConsoles() {
-  const isUp = ({ node }) => cluster.nodes.some((one) => one.node === node && one.live);
-  const others = (cluster.trend?.consoles ?? []).filter((one) => isUp(one) && one.address !== location.host);
-  return others.slice(0, MOST_LINKS).map(({ node, address }) =>
-    Object.assign(make('a', '', `Go to node ${node}`), { href: `${location.protocol}//${address}/${location.hash}` }));
-}
-
-/** Asks for the last hour, as often as it grows. A failure leaves the former one. */
-async function lookBack() {
-  if (Date.now() - lookedBack < TREND) return;
-  lookedBack = Date.now();
-  cluster.trend = await ask('/v1/trend').catch(() => cluster.trend);
+const pollOf = (what, path, changed, pause) => new Poll(what, (signal) => ask(path, undefined, { signal, timeout: TIMEOUT }), changed, pause);
+const overview = pollOf('the cluster', '/v1/cluster', look, () =>
+  (document.hidden ? 10 * USUALLY : cluster.isMoving ? MOVING : USUALLY) + Math.min(LONGEST_REST, REST * cluster.partitions.length));
+const trend = pollOf('its statistics', '/v1/trend', () => {
+  cluster.trend = trend.value;
   shown.update(cluster);
+}, () => TREND);
+const isLockedOut = () => overview.error?.status === 401;
+
+function look() {
+  if (isLockedOut()) return askForToken(overview.error.message);
+  if (overview.error) return tick();
+  const { closed } = cluster;
+  cluster.update(overview.value, Date.now());
+  // A read that began during an outage may go on waiting after it.
+  if ((wasSilent && !overview.isOld) || cluster.closed < closed) for (const poll of [trend, ...(shown.polls ?? [])]) poll.again();
+  wasSilent = overview.isOld;
+  if (faultOfAddress() === fault) shown.update(cluster);
+  else follow();
+  tick();
 }
 
-async function look() {
-  nextLook = undefined;
-  try {
-    const told = await ask('/v1/cluster');
-    cluster.update(told, Date.now());
-    showTrouble('');
-    at('pulse').textContent = `${rate(cluster.rate)}/s`;
-    shown.update(cluster);
-    lookBack();
-  } catch (error) {
-    if (error.status === 401) return askForToken(error.message);
-    if (!(error instanceof Unanswered)) throw error;
-    showTrouble(cluster.nodes.length ? `What you see is old: ${error.message}` : error.message, ...otherConsoles());
-  }
-  const pause = document.hidden ? 10 * USUALLY : cluster.isMoving ? MOVING : USUALLY;
-  nextLook = setTimeout(look, pause + REST * cluster.partitions.length);
+function tick() {
+  if (isLockedOut()) return;
+  wasSilent ||= overview.isOld;
+  const polls = shown.polls ?? [];
+  for (const poll of document.hidden ? [overview] : [overview, trend, ...polls]) poll.run();
+  const old = [overview, ...polls, ...(shown === firstView ? [trend] : [])].find((poll) => poll.isOld);
+  showTrouble(old ? outOfDate(old, cluster) : '', old ? otherConsoles(cluster) : []);
+  const pulse = overview.isOld || !cluster.isKnown ? '–' : `${rate(cluster.rate)}/s`;
+  if (at('pulse').textContent !== pulse) at('pulse').textContent = pulse;
+  if (cluster.isOld === Boolean(old)) return;
+  cluster.isOld = Boolean(old);
+  document.body.classList.toggle('is-old', cluster.isOld);
+  shown.update(cluster);
 }
 
 /** Asks for a token; the page begins anew once there is one. */
@@ -85,18 +94,34 @@ at('token-dialog').addEventListener('close', () => {
 at('token-button').addEventListener('click', () => at('token-dialog').showModal());
 at('help-button').addEventListener('click', () => at('help').showModal());
 
-/** The address after `#` says what is shown: a view, and what it is to look at. */
+const wantedView = () => (viewName() ? views.find((view) => view.name === viewName()) : firstView);
+
+function faultOfAddress() {
+  if (!wantedView()) return `The console has no view “${viewName()}”.`;
+  const isUnknown = (name) => name && cluster.isKnown && !cluster.logs.some(({ log }) => log === name);
+  const unknown = [...parameters().getAll('log'), ...parameters().getAll('in')].find(isUnknown);
+  return unknown && `The cluster has no log “${unknown}”.`;
+}
+
+/** Shows what the address says. */
 function follow() {
-  const [name, rest] = location.hash.slice(1).split('?');
-  shown = views.find((view) => view.name === name) ?? views[0];
-  for (const tab of at('views').children) tab.setAttribute('aria-selected', tab.dataset.view === shown.name);
+  const former = shown;
+  fault = faultOfAddress();
+  shown = fault ? notFound : wantedView();
+  if (fault) notFound.element.replaceChildren(make('span', 'wrong-text', fault), ' ', linkTo(firstView.name, {}, 'Show the cluster and its logs'));
+  for (const tab of at('views').children) tab.setAttribute('aria-selected', tab.dataset.view === wantedView()?.name);
   // A view that stays keeps its focus and its place in the list.
-  if (!shown.element.isConnected) {
+  if (shown !== former) {
+    former?.hide?.();
+    for (const poll of former?.polls ?? []) poll.reset();
     document.querySelector('main').replaceChildren(shown.element);
     shown.table?.focus();
   }
   document.title = `${shown.title} – Waltz`;
-  shown.show?.(new URLSearchParams(rest));
+  const wanted = parameters();
+  shown.table?.sortBy(wanted.get('sort'), (sort) => remember({ sort }));
+  wanted.delete('sort');
+  shown.show?.(wanted);
   shown.update(cluster);
 }
 
@@ -111,10 +136,9 @@ views.forEach((view, index) => {
 
 addEventListener('hashchange', follow);
 document.addEventListener('visibilitychange', () => {
-  if (document.hidden || !nextLook) return;
-  clearTimeout(nextLook);
-  nextLook = undefined;
-  look();
+  if (document.hidden) return;
+  overview.again();
+  tick();
 });
 addEventListener('keydown', (event) => {
   const isTyping = event.target.matches('input, select, textarea');
@@ -131,4 +155,5 @@ addEventListener('keydown', (event) => {
 });
 
 follow();
-look();
+tick();
+setInterval(tick, TICK);

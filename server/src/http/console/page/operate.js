@@ -8,7 +8,8 @@ const PAUSE = 300;
 
 /**
  * Opens a dialog for an operation. `fields` are choices to be made first: each has a `text`, an `input` and the
- * `name` that its value has in the operation. `isForGood`: what it does can't be undone.
+ * `name` that its value has in the operation, and `read` makes that value or throws. Fields begin empty, so that
+ * nothing is done to a value that nobody chose. `isForGood`: what it does can't be undone.
  */
 export function operate({ title, meaning, operation, fields = [], isForGood = false }) {
   const command = make('code', 'command', '…');
@@ -30,7 +31,7 @@ export function operate({ title, meaning, operation, fields = [], isForGood = fa
   let typing;
 
   function wanted() {
-    const values = fields.map(({ name, input, read = (text) => text }) => [name, read(input.value)]);
+    const values = fields.map(({ name, input, read }) => [name, read(input.value)]);
     return { ...operation, ...Object.fromEntries(values) };
   }
 
@@ -53,7 +54,10 @@ export function operate({ title, meaning, operation, fields = [], isForGood = fa
   }
 
   async function plan() {
-    said.textContent = 'Finding out …';
+    const isComplete = fields.every(({ input }) => input.value.trim());
+    said.classList.remove('wrong-text');
+    said.textContent = isComplete ? 'Finding out …' : 'It begins when every field is filled in.';
+    if (!isComplete) return;
     const mine = turn + 1;
     const isPossible = await tell(true);
     if (mine === turn) go.disabled = !isPossible;
@@ -70,7 +74,10 @@ export function operate({ title, meaning, operation, fields = [], isForGood = fa
 
   for (const { input } of fields) {
     input.addEventListener('input', () => {
+      // A dry run in flight is about the former value.
+      turn += 1;
       go.disabled = true;
+      command.textContent = '…';
       clearTimeout(typing);
       typing = setTimeout(plan, PAUSE);
     });

@@ -1,6 +1,10 @@
 // All partitions in a table, what is wrong first, and one of them in full.
 
-import { button, choose, make, renew, select } from './dom.js';
+import { amend, remember } from './address.js';
+import { Details } from './details.js';
+import { button, make, select } from './dom.js';
+import { Filters } from './filters.js';
+import { readId } from './ids.js';
 import { operate } from './operate.js';
 import { Table } from './table.js';
 import { count, number, rate, span } from './words.js';
@@ -20,87 +24,75 @@ export class PartitionsView {
   name = 'partitions';
   title = 'Partitions';
   #cluster;
-  #log = select([['', 'all logs']]);
+  #filters;
   #count = make('output', 'quiet');
-  #details = make('aside', 'details');
+  #details = new Details('The chosen partition', () => this.#choose({}));
+  /** The log and the number of the partition whose details are shown. */
   #chosen;
   #told = '';
   /** The chosen one was just opened, and takes the focus. */
   #isNew = false;
 
   constructor() {
-    this.table = new Table('Partitions', COLUMNS, (row) => this.#go(row));
-    this.find = make('input', '');
-    this.find.type = 'search';
-    this.find.placeholder = 'Filter: words, server=3, node=2';
-    this.find.setAttribute('aria-label', 'Only partitions with these words');
-    this.find.addEventListener('input', () => this.#filter());
-    this.find.addEventListener('keydown', (event) => event.key === 'Enter' && this.table.focus());
-    this.#log.setAttribute('aria-label', 'Log');
-    this.#log.addEventListener('input', () => this.#list());
-    this.#details.hidden = true;
-    this.#details.tabIndex = -1;
-    this.#details.setAttribute('aria-label', 'The chosen partition');
-    const tools = make('div', 'tools', this.find, this.#log, this.#count);
-    this.element = make('div', 'split', make('section', 'listing', tools, this.table.element), this.#details);
+    this.table = new Table('Partitions', COLUMNS, (row) => this.#choose(row));
+    this.#filters = new Filters(this.table, 'Filter: words, server=3, node=2', () => {
+      remember({ in: this.#unlessFiltered(this.#chosen?.log) });
+      this.#list();
+    });
+    this.find = this.#filters.find;
+    const tools = make('div', 'tools', ...this.#filters.elements, this.#count);
+    this.element = make('div', 'split', make('section', 'listing', tools, this.table.element), this.#details.element);
   }
 
   update(cluster) {
     this.#cluster = cluster;
-    choose(this.#log, [['', 'all logs'], ...cluster.logs.map(({ log }) => [log, log])]);
+    this.#filters.update(cluster);
     this.#list();
     this.#tell();
   }
 
-  /** Shows what the address names. */
+  /** `partition` is the chosen one. Its log is `in`, or else the `log` of the filter. */
   show(parameters) {
-    const [log, partition] = [parameters.get('log'), parameters.get('partition')];
-    this.#chosen = log && partition ? `${log}/${partition}` : undefined;
+    this.#filters.show(parameters);
+    const partition = parameters.get('partition');
+    this.#chosen = partition ? { log: parameters.get('in') || this.#filters.log || 'default', partition } : undefined;
     this.#told = '';
     this.#isNew = true;
-    if (parameters.has('find')) this.find.value = parameters.get('find');
-    this.#filter();
   }
 
   close() {
-    if (document.activeElement === this.find && this.find.value) {
-      this.find.value = '';
-      this.#filter();
-    } else {
-      location.hash = this.name;
-      this.table.focus();
-    }
+    if (document.activeElement === this.find && this.find.value) this.#filters.clearWords();
+    else this.#choose({});
   }
 
-  #go(row) {
-    location.hash = `${this.name}?${new URLSearchParams({ log: row.log, partition: row.partition })}`;
+  #unlessFiltered(log) {
+    return log === this.#filters.log ? undefined : log;
   }
 
-  #filter() {
-    this.table.filter(this.find.value);
-    this.#sum();
+  #choose({ log, partition }) {
+    amend({ in: this.#unlessFiltered(log), partition });
+    if (log === undefined) this.table.focus();
   }
 
   #list() {
-    const log = this.#log.value;
-    this.table.set(log ? this.#cluster.partitions.filter((row) => row.log === log) : this.#cluster.partitions);
-    this.#sum();
-  }
-
-  #sum() {
+    this.table.set(this.#cluster.partitions.filter(({ log }) => this.#filters.hasLog(log)));
     const [shown, all] = [this.table.shown, this.table.all];
     this.#count.textContent = shown === all ? count(all, 'partition') : `${number(shown)} of ${count(all, 'partition')}`;
   }
 
   #tell() {
-    const row = this.#cluster.partitions.find((other) => other.key === this.#chosen);
-    this.#details.hidden = !row;
-    if (row && this.#isNew) this.#details.focus();
-    this.#isNew &&= !row;
+    const { element } = this.#details;
+    element.hidden = !this.#chosen || !this.#cluster.isKnown;
+    if (element.hidden) return;
+    const { log, partition } = this.#chosen;
+    const row = this.#cluster.partitions.find(({ key }) => key === `${log}/${partition}`);
+    if (this.#isNew) element.focus();
+    this.#isNew = false;
     // While it is the same, buttons stay where they are, and what has the focus keeps it.
     const told = JSON.stringify(row);
-    if (!row || told === this.#told) return;
+    if (told === this.#told) return;
     this.#told = told;
+    if (!row) return this.#details.fill(make('p', 'wrong-text', `The log ${log} has no partition ${partition}.`));
     const heads = make('tr', '', ...['replica', 'state', 'lag'].map((name) => make('th', '', name)));
     const replicas = row.replicas.map((replica) => make('tr', '',
       make('td', '', `node ${replica.node}`),
@@ -115,7 +107,7 @@ export class PartitionsView {
     move.disabled = !freeFor(row, this.#cluster).length;
     if (move.disabled) move.title = 'Every node that is up and has a disk has a replica already';
     const trim = button('Trim…', () => trimLog(row), 'Forget the oldest transactions');
-    renew(this.#details,
+    this.#details.fill(
       make('h2', '', `${row.log} ${row.partition}`),
       make('p', '', make('i', `dot ${row.health}`), ` ${row.words}`),
       make('p', 'choices', link, move, trim),
@@ -139,8 +131,8 @@ function freeFor(row, cluster) {
 
 function moveReplica(row, cluster) {
   const place = (node) => [node.region, node.zone].filter(Boolean).join(' / ');
-  const from = select(row.replicas.map(({ node }) => [node, `node ${node}`]));
-  const to = select(freeFor(row, cluster).map((node) => [node.node, `node ${node.node} ${place(node)}`]));
+  const from = select([['', 'choose'], ...row.replicas.map(({ node }) => [node, `node ${node}`])]);
+  const to = select([['', 'choose'], ...freeFor(row, cluster).map((node) => [node.node, `node ${node.node} ${place(node)}`])]);
   operate({
     title: `Move a replica of ${row.log} ${row.partition}`,
     meaning: 'The other node copies the log first, then it takes the place of this one. The partition goes on meanwhile.',
@@ -150,16 +142,18 @@ function moveReplica(row, cluster) {
 }
 
 function trimLog(row) {
-  const behind = (row.consumers ?? []).map((consumer) => consumer.applied ?? -1);
-  const input = make('input', '');
-  input.type = 'number';
-  input.min = 0;
-  input.value = Math.max(0, Math.min(row.hwm ?? 0, ...behind));
+  const input = Object.assign(make('input', ''), { autocomplete: 'off' });
+  const read = (text) => {
+    const { partition = row.partition, id } = readId(text) ?? {};
+    if (!Number.isSafeInteger(Number(id))) throw new Error(`Write a transaction’s id, such as 1234 or ${row.partition}/1234.`);
+    if (Number(partition) !== row.partition) throw new Error(`That is a transaction of partition ${partition}, and this dialog trims partition ${row.partition}.`);
+    return Number(id);
+  };
   operate({
     title: `Trim ${row.log} ${row.partition}`,
     meaning: 'The oldest transactions are forgotten. Readers that have not applied them are told so, and can’t go on without newer data. This is refused if a registered consumer or an archive still needs them.',
     operation: { operation: 'trim', log: row.log, partitions: `${row.partition}` },
-    fields: [{ name: 'to', text: 'The last transaction to forget', input, read: Number }],
+    fields: [{ name: 'to', text: 'The last transaction to forget', input, read }],
     isForGood: true,
   });
 }

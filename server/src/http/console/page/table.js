@@ -2,6 +2,7 @@
 // and used by keyboard or mouse.
 
 import { escaped, make } from './dom.js';
+import { plainId } from './ids.js';
 
 const ROW = 26;
 /** Rows beyond the ones in sight, so that scrolling shows no gap. */
@@ -19,6 +20,7 @@ export class Table {
   #filter = '';
   #sorted;
   #direction;
+  #onSort;
   #chosen;
   #elements = new Map();
 
@@ -70,6 +72,20 @@ export class Table {
   sortNext(isReverse) {
     if (isReverse) this.#direction = -this.#direction;
     else this.#sort((this.#sorted + 1) % this.#columns.length, false);
+    this.#resort();
+  }
+
+  /** Sorts by a column's name, descending if `-` precedes it. `changed` gets each order that the user chooses. */
+  sortBy(order, changed) {
+    const index = this.#columns.findIndex(({ name }) => order === name || order === `-${name}`);
+    this.#sort(Math.max(0, index), false);
+    if (index >= 0) this.#direction = order.startsWith('-') ? -1 : 1;
+    this.#onSort = changed;
+    this.#arrange();
+  }
+
+  #resort() {
+    this.#onSort?.(`${this.#direction < 0 ? '-' : ''}${this.#columns[this.#sorted].name}`);
     this.#arrange();
   }
 
@@ -85,7 +101,7 @@ export class Table {
     heading.title = column.title ?? `Sort by ${column.name}`;
     heading.addEventListener('click', () => {
       this.#sort(index, index === this.#sorted);
-      this.#arrange();
+      this.#resort();
     });
     return heading;
   }
@@ -96,10 +112,10 @@ export class Table {
   }
 
   #arrange() {
-    const words = this.#filter.toLowerCase().split(/\s+/).filter(Boolean);
+    const words = this.#filter.toLowerCase().split(/\s+/).filter(Boolean).map((word) => [word, plainId(word)]);
     const has = (row) => {
       const text = this.#columns.map((column) => column.text?.(row) ?? column.value(row)).join(' ').toLowerCase();
-      return words.every((word) => text.includes(word));
+      return words.every((forms) => forms.some((form) => text.includes(form)));
     };
     const value = this.#columns[this.#sorted].value;
     // Rows come in their natural order, which decides where a column does not.

@@ -1,12 +1,14 @@
 // The workers of all logs and their unfinished jobs, which an operator can park, retry or discard.
 
-import { ask, pathOf, readWorkers } from './api.js';
+import { amend, remember } from './address.js';
+import { ask, pathOf } from './api.js';
 import { button, escaped, labelled, linkTo, make, select } from './dom.js';
+import { Filters } from './filters.js';
+import { plainId } from './ids.js';
 import { Table } from './table.js';
 import { count, moment, number, span } from './words.js';
+import { WorkerPolls } from './worker-polls.js';
 
-/** Milliseconds between two reads. Each one loads the workers' state from the log. */
-const REFRESH = 10000;
 /** The most jobs that are read of each worker. */
 const LIMIT = 1000;
 
@@ -23,7 +25,7 @@ const STATES = new Map([
 const STATE_NAMES = [...STATES.keys()];
 
 const COLUMNS = [
-  { name: 'state', width: '8em', value: (row) => STATE_NAMES.indexOf(row.state), show: (row) => row.state },
+  { name: 'state', width: '8em', value: (row) => STATE_NAMES.indexOf(row.state), text: (row) => row.state, show: (row) => row.state },
   { name: 'worker', width: 'minmax(6em, 1fr)', value: (row) => row.worker },
   { name: 'log', isExtra: true, width: 'minmax(6em, 1fr)', value: (row) => row.log },
   { name: 'job', width: '9em', value: (row) => row.job },
@@ -50,10 +52,10 @@ function summary(worker) {
 }
 
 /** Adds a worker's jobs as `page`, or else the reason why they can't be read as `error`. */
-async function withJobs(worker, state) {
+async function withJobs(worker, readJobs, state) {
   if (worker.error) return worker;
   try {
-    return { ...worker, page: await ask(`${pathOf(worker.log, worker.name)}/jobs?limit=${LIMIT}${state && `&state=${state}`}`) };
+    return { ...worker, page: await readJobs({ limit: LIMIT, ...(state && { state }) }) };
   } catch (error) {
     return { ...worker, error: error.message };
   }
@@ -64,63 +66,111 @@ export class WorkersView {
   title = 'Workers';
   #summary = make('output', 'quiet');
   #state = select([['', 'all'], ...STATE_NAMES.map((state) => [state, state])], '');
-  #nextRead = 0;
-  #isReading = false;
+  #workers = new WorkerPolls((worker, readJobs) => withJobs(worker, readJobs, this.#state.value), () => this.#list());
+  #dialog = make('dialog', 'operate');
+  #filters;
+  #cluster;
+  /** The log, worker and id of the job whose dialog is open. */
+  #chosen;
+  #told;
 
   constructor() {
-    this.table = new Table('Unfinished jobs', COLUMNS, (row) => this.#open(row));
+    this.table = new Table('Unfinished jobs', COLUMNS, ({ log, worker, job }) => amend({ in: log, worker, job }));
+    this.#filters = new Filters(this.table, 'Filter: a worker, a key, a job such as 0/17', () => this.update(this.#cluster));
+    this.find = this.#filters.find;
     this.#state.addEventListener('change', () => {
-      this.#nextRead = 0;
+      remember({ state: this.#state.value });
+      this.#reset();
+      this.#list();
     });
-    this.element = make('section', 'listing', make('div', 'tools', labelled('State', this.#state), this.#summary), this.table.element);
+    this.#dialog.addEventListener('cancel', () => this.#leaveJob());
+    const tools = make('div', 'tools', labelled('State', this.#state), ...this.#filters.elements, this.#summary);
+    this.element = make('section', 'listing', tools, this.table.element, this.#dialog);
   }
 
-  async update(cluster) {
-    const logs = cluster.workerLogs;
-    if (this.#isReading || Date.now() < this.#nextRead) return;
-    // A change during the read resets this, and so causes another read.
-    this.#nextRead = Infinity;
-    this.#isReading = true;
-    try {
-      const listed = (await Promise.all([...logs].map(readWorkers))).flat();
-      const workers = await Promise.all(listed.map((worker) => withJobs(worker, this.#state.value)));
-      this.#summary.replaceChildren(...(workers.length ? workers.map(summary) : ['No log has a worker.']));
-      this.table.set(workers.flatMap(({ name, log, page }) =>
-        (page?.jobs ?? []).map((job) => ({ ...job, worker: name, log, jobKey: job.key ?? '', key: `${log}/${name}/${job.job}` }))));
-    } catch (error) {
-      this.#summary.replaceChildren(make('span', 'wrong-text', error.message));
-    }
-    this.#isReading = false;
-    this.#nextRead = logs.size && this.#nextRead ? Date.now() + REFRESH : 0;
+  get polls() {
+    return this.#workers.all;
   }
 
-  #open(row) {
+  /** `worker` and `job` open a job's dialog. Its log is `in`, or else the `log` of the filter. */
+  show(parameters) {
+    this.#filters.show(parameters);
+    const state = STATES.has(parameters.get('state')) ? parameters.get('state') : '';
+    if (state !== this.#state.value) this.#reset();
+    this.#state.value = state;
+    const [worker, job] = [parameters.get('worker'), parameters.get('job')];
+    this.#chosen = worker && job ? { log: parameters.get('in') || this.#filters.log || 'default', worker, job: plainId(job) } : undefined;
+  }
+
+  update(cluster) {
+    this.#cluster = cluster;
+    this.#filters.update(cluster);
+    this.#workers.watch(cluster.workerLogs.filter((log) => this.#filters.hasLog(log)));
+    this.#list();
+  }
+
+  hide() {
+    this.#dialog.close();
+  }
+
+  close() {
+    this.#filters.clearWords();
+  }
+
+  #reset() {
+    for (const poll of this.polls) poll.reset();
+  }
+
+  #list() {
+    const workers = this.#workers.values;
+    const isRead = this.#cluster.isKnown && this.polls.every((poll) => poll.value);
+    const lines = [...workers.map(summary), ...(isRead ? [] : [make('div', '', 'The workers are being read …')])];
+    if (this.#cluster.closed) lines.push(make('div', 'wrong-text', 'Workers of closed partitions may be missing.'));
+    if (!lines.length) lines.push(make('div', '', this.#filters.log ? 'This log has no worker.' : 'No log has a worker.'));
+    if (lines.map((line) => line.textContent).join('') !== this.#summary.textContent) this.#summary.replaceChildren(...lines);
+    const rows = workers.flatMap(({ name, log, page }) =>
+      (page?.jobs ?? []).map((job) => ({ ...job, worker: name, log, jobKey: job.key ?? '', key: `${log}/${name}/${job.job}` })));
+    this.table.set(rows);
+    if (!this.#chosen) return this.#dialog.close();
+    const { log, worker, job } = this.#chosen;
+    const row = rows.find(({ key }) => key === `${log}/${worker}/${job}`);
+    if (row || isRead) this.#showJob(row ?? this.#chosen);
+  }
+
+  #leaveJob() {
+    this.#chosen = undefined;
+    remember({ in: undefined, worker: undefined, job: undefined });
+    this.#dialog.close();
+  }
+
+  /** Opens the dialog of a job, or keeps it current. A job that is not listed has no `state`. */
+  #showJob({ log, worker, job, state, error }) {
+    const told = JSON.stringify([log, worker, job, state, error]);
+    if (this.#dialog.open && told === this.#told) return;
+    this.#told = told;
     const failure = make('p', 'wrong-text');
     const act = (action) => async () => {
       try {
-        await ask(`${pathOf(row.log, row.worker)}/${action}?job=${row.job}`, {});
-        this.#nextRead = 0;
-        dialog.close();
-      } catch (error) {
-        failure.textContent = escaped(error.message);
+        await ask(`${pathOf(log, worker)}/${action}?job=${job}`, {});
+        for (const poll of this.polls) poll.again();
+        if (this.#chosen?.job === job && this.#dialog.open) this.#leaveJob();
+      } catch (refusal) {
+        failure.textContent = escaped(refusal.message);
       }
     };
     const discard = button('Discard for good', act('discard'));
     discard.classList.add('danger');
     // Timers and messages can be parked only once they have become jobs.
-    const park = ['undelivered', 'scheduled'].includes(row.state) ? undefined : button('Park', act('park'));
-    const title = `Job ${row.job} of ${row.worker}`;
-    const history = linkTo('history', { log: row.log, subject: row.job }, 'History of this job');
-    history.addEventListener('click', () => dialog.close());
-    const dialog = make('dialog', 'operate',
+    const park = ['undelivered', 'scheduled'].includes(state) ? undefined : button('Park', act('park'));
+    const actions = state ? [discard, state === 'parked' ? button('Retry', act('retry')) : park] : [];
+    const title = `Job ${job} of ${worker}`;
+    this.#dialog.replaceChildren(
       make('h2', '', title),
-      row.error ? make('pre', 'said', row.error) : undefined,
-      make('p', '', STATES.get(row.state), ' ', history),
+      ...(error ? [make('pre', 'said', error)] : []),
+      make('p', '', STATES.get(state) ?? 'This job is not among the listed ones. It may have ended.', ' ', linkTo('history', { log, subject: job }, 'History of this job')),
       failure,
-      make('p', 'choices', button('Cancel', () => dialog.close()), discard, row.state === 'parked' ? button('Retry', act('retry')) : park));
-    dialog.setAttribute('aria-label', title);
-    dialog.addEventListener('close', () => dialog.remove());
-    document.body.append(dialog);
-    dialog.showModal();
+      make('p', 'choices', button('Cancel', () => this.#leaveJob()), ...actions));
+    this.#dialog.ariaLabel = title;
+    if (!this.#dialog.open) this.#dialog.showModal();
   }
 }

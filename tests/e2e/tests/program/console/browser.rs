@@ -133,9 +133,14 @@ impl Browser {
     /// Waits until an expression is true.
     #[track_caller]
     pub(crate) fn until(&mut self, expression: &str) {
+        self.until_within(expression, TIMEOUT);
+    }
+
+    #[track_caller]
+    fn until_within(&mut self, expression: &str, timeout: Duration) {
         let begun = Instant::now();
         while !self.holds(expression) {
-            if begun.elapsed() > TIMEOUT {
+            if begun.elapsed() > timeout {
                 let text = self.eval("document.body.innerText");
                 panic!("{expression} does not come true; the page says {text}");
             }
@@ -163,7 +168,13 @@ impl Browser {
     /// Waits until the page shows a text.
     #[track_caller]
     pub(crate) fn until_shown(&mut self, text: &str) {
-        self.until(&format!("document.body?.innerText.includes({})", json!(text)));
+        self.until_shown_within(text, TIMEOUT);
+    }
+
+    /// The same, where the page promises to take no longer than this.
+    #[track_caller]
+    pub(crate) fn until_shown_within(&mut self, text: &str, timeout: Duration) {
+        self.until_within(&format!("document.body?.innerText.includes({})", json!(text)), timeout);
     }
 
     /// Presses a key, such as `a`, `Enter` or `ArrowDown`.

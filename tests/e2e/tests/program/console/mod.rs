@@ -1,8 +1,10 @@
 //! Tests the console in a real browser, on a cluster of real processes.
 
 mod browser;
+mod entities;
 mod on_call;
 mod proxy;
+mod truth;
 
 use std::time::Duration;
 
@@ -210,6 +212,7 @@ fn a_token_is_asked_for_and_stays_in_its_tab() {
     browser.press("ArrowDown");
     browser.press("Enter");
     browser.click("Trim…");
+    browser.write("0");
     browser.until_shown("this requires the role admin");
 }
 

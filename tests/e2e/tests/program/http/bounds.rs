@@ -6,9 +6,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
+use waltz_client::ClientConfig;
 
 use super::asking::{Events, ask, begin, get, post};
 use super::description::{Operation, example, resolved};
+use super::entities::create_counter;
 use crate::support::Node;
 
 const JSON: (&str, &str) = ("Content-Type", "application/json");
@@ -28,6 +30,8 @@ fn assert_bounded(schema: &Value, place: &str) {
         Some("integer") => has("minimum") && has("maximum"),
         Some("array") => has("maxItems") && has("items"),
         Some("object") => has("maxProperties") || schema["additionalProperties"] == false,
+        // Raw JSON is never parsed into a tree, so the body's size bounds it.
+        None => has("x-raw-json"),
         kind => kind == Some("boolean"),
     };
     assert!(is_bounded, "{place} has no bound");
@@ -113,8 +117,8 @@ impl Subject {
         if !names.contains(&"at") {
             given.push(("at", "0".to_owned()));
         }
-        let header =
-            given.iter().find(|(name, _)| ["Last-Event-ID", "Idempotency-Key"].contains(name));
+        let headers = ["Last-Event-ID", "Idempotency-Key", "If-Match", "If-None-Match"];
+        let header = given.iter().find(|(name, _)| headers.contains(name));
         let header = header.map_or(BARE, |(name, value)| (name, value));
         let request = format!("{method} {}", operation.target(&given));
         self.measure(&format!("{method} {path} with {names:?}"), &request, header, b"")
@@ -200,6 +204,9 @@ fn expensive_values(schema: &Value, valid: &Value, bytes: usize) -> Vec<(String,
 #[test]
 fn no_query_gets_past_a_bound_or_takes_much_memory() {
     let subject = Subject::start();
+    for log in ["default", "orders"] {
+        create_counter(ClientConfig::new([subject.node.address.as_str()]).log(log));
+    }
     for operation in Operation::all() {
         let Operation { method, path, parameters, .. } = &operation;
         for parameter in parameters {

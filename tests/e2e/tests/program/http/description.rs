@@ -134,6 +134,9 @@ pub(crate) fn check(request: &str, answer: &Answer) {
 #[track_caller]
 fn check_value(description: &Value, schema: &Value, value: &Value, place: &str) {
     let schema = resolve(description, schema);
+    if schema["x-raw-json"] == true {
+        return;
+    }
     let kind = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",

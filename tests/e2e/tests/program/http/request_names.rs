@@ -65,6 +65,30 @@ fn a_stateless_service_appends_once_with_its_callers_key() {
     }
 }
 
+#[test]
+fn a_list_of_names_beyond_the_lock_window_commits_once_and_in_its_order() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0"]);
+    assert_eq!(pay(&node, "old").of_status(201)["id"], 0);
+    let others = node.run_with_input(["append", "--partition=0", "-"], [b'\n'; 39_999]);
+    assert!(others.status.success(), "{others:?}");
+    let append = |names: &[String]| {
+        let one = |name| json!({"partition": 0, "request": name, "data": "25"});
+        let list = json!({"transactions": Vec::from_iter(names.iter().map(one))});
+        let answer = send(&node, "POST /v1/transactions", "unused", &list).of_status(200);
+        let results = answer["results"].as_array().unwrap().iter();
+        Vec::from_iter(results.map(|result| result["id"].as_u64().expect("it is committed")))
+    };
+    // The first list is refused by the server, and sent again. The second one is searched before it is sent.
+    for first in [40_000, 40_200] {
+        let mut names = Vec::from_iter((first..first + 200).map(|id| format!("request-{id}")));
+        names.extend(["old".to_owned(), names[7].clone()]);
+        let expected = Vec::from_iter((first..first + 200).chain([0, first + 7]));
+        assert_eq!(append(&names), expected);
+        assert_eq!(append(&names), expected);
+    }
+}
+
 /// Sends a name in each way that takes one, and returns the id that all answers agree on.
 #[track_caller]
 fn id_on_every_route(node: &Node, name: &str) -> Value {

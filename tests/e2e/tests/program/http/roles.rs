@@ -2,10 +2,12 @@
 //! operation's `x-access` rule. An operation without a rule fails the test.
 
 use serde_json::Value;
+use waltz_client::ClientConfig;
 
 use super::access::printed_token;
 use super::asking::{ask, begin};
 use super::description::Operation;
+use super::entities::create_counter;
 use crate::support::{Node, waltz};
 
 /// In ascending order of rights.
@@ -61,7 +63,11 @@ impl Caller {
             return begin(address, &request, &self.headers(), b"").unwrap().0;
         }
         let body = operation.json_body().get("example").map(Value::to_string).unwrap_or_default();
-        let answer = ask(address, &request, &self.headers(), body.as_bytes());
+        let mut headers = self.headers();
+        if method == "POST" && operation.parameters.iter().any(|one| one["name"] == "If-Match") {
+            headers.push(("If-Match", "\"0\""));
+        }
+        let answer = ask(address, &request, &headers, body.as_bytes());
         if answer.status != 200 || method != "POST" {
             return answer.status;
         }
@@ -105,6 +111,8 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
     for log in ["default", "orders"] {
         let request = format!("POST /v1/logs/{log}/workers/charge/take?wait=1ms");
         ask(address, &request, &admin.headers(), b"").of_status(200);
+        let token = admin.headers()[0].1.strip_prefix("Bearer ").unwrap();
+        create_counter(ClientConfig::new([node.address.as_str()]).token(token).log(log));
     }
 
     let mut appended = 0;
@@ -113,8 +121,11 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
             let head = (operation.method == "GET").then_some("HEAD");
             for method in [operation.method.as_str()].into_iter().chain(head) {
                 let status = caller.send(address, method, &operation);
-                // No job has the receipt or the id of the examples.
+                // No job has the receipt or the id of the examples, and no entity has their version or change.
                 let allowed = match operation.path {
+                    path if path.ends_with("/decisions") => 409..=409,
+                    path if path.ends_with("/repairs") => 404..=404,
+                    path if path.contains("/entities/") && method == "POST" => 412..=412,
                     path if path.contains("/jobs/") => 409..=409,
                     path if path.ends_with("/park") => 404..=404,
                     _ => 200..=204,
@@ -134,7 +145,7 @@ fn every_role_is_allowed_or_refused_on_every_route_as_its_rule_says() {
             &admin.headers(),
             b"",
         );
-        // Only the worker's own records have an event.
+        // Only the records of the worker and the entity have an event.
         page.of_status(200)["transactions"]
             .as_array()
             .unwrap()

@@ -1,11 +1,12 @@
 //! Tests entities with a repair and with snapshots, and their read model.
 
 use waltz_client::errors::EntityError;
+use waltz_client::{AppendRequest, LockKind, PartitionId};
 use waltz_sql::{ReadModel, SqlCallbacks};
 
-use super::application::{Account, accounts, applied, book, connect, sqlite};
+use super::application::{Account, Booked, accounts, applied, book, connect, sqlite};
 use super::read_model::Statements;
-use super::sample::{OLDEST, client_of, for_each_sample, until};
+use super::sample::{OLDEST, client_of, finish_upgrade, for_each_sample, until};
 
 #[test]
 fn entities_have_their_states_and_their_layout() {
@@ -20,6 +21,30 @@ fn entities_have_their_states_and_their_layout() {
 
         let spread = client.entities::<Account>(2).read("ada", |_| ()).await;
         assert!(matches!(spread, Err(EntityError::Layout { .. })), "{spread:?}");
+    });
+}
+
+#[test]
+fn a_tag_is_a_change_for_as_long_as_an_instance_of_0_1_5_can_run() {
+    for_each_sample([0, 1, 5], async |sample| {
+        if sample.release > [0, 1, 5] {
+            return;
+        }
+        let node = sample.start(&[]);
+        // A new instance books an amount, and then an event with the account's tag has 500 as its data.
+        let book_and_tag = async |cents| {
+            let client = client_of(&node, "accounts").await;
+            let entries = book(&accounts(&client), "bo", cents).await;
+            let event = AppendRequest::new(serde_json::to_vec(&Booked::new(500)).unwrap());
+            let tagged = event.tag(LockKind::Append, &"account=bo".parse().unwrap());
+            client.append(PartitionId(0), tagged).await.unwrap();
+            client.close().await;
+            entries
+        };
+        book_and_tag(1).await;
+        finish_upgrade(&node);
+        book_and_tag(2).await;
+        assert_eq!(book_and_tag(3).await, [-20, 1, 500, 2]);
     });
 }
 

@@ -88,11 +88,23 @@ impl Sample {
                 let now = feed(node, log, partition);
                 assert_eq!(now.len(), then.len(), "the length of {log}/{partition}");
                 for (now, then) in now.iter().zip(&then) {
-                    assert_eq!(now, then, "in {log}/{partition}");
+                    assert_eq!(&without_interpretation(now), then, "in {log}/{partition}");
                 }
             }
         }
     }
+}
+
+/// Leaves out what today's program derives from a transaction of entities, and earlier releases did not print.
+fn without_interpretation(transaction: &Value) -> Value {
+    let remove = |value: &mut Value, names: [&str; 2]| {
+        value.as_object_mut().unwrap().retain(|name, _| !names.contains(&name.as_str()));
+    };
+    let mut stored = transaction.clone();
+    remove(&mut stored, ["entities", "summary"]);
+    let records = stored.get_mut("records").and_then(Value::as_array_mut);
+    records.into_iter().flatten().for_each(|record| remove(record, ["entity", "note"]));
+    stored
 }
 
 pub(super) fn feed(node: &Node, log: &str, partition: u32) -> Vec<Value> {

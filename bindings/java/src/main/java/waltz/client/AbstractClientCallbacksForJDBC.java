@@ -59,7 +59,7 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
             throw new IllegalArgumentException("a read model gets the changes of its entity types, so it declares no "
                 + "events. Remove them from its options");
         } else if (model != null) {
-            return List.of("*", "waltz-erased");
+            return model.events();
         } else if (options.events.isEmpty()) {
             throw new IllegalArgumentException("the callbacks declare no events. Name those that applyTransaction "
                 + "handles, as in new JdbcOptions().events(\"ordered\", \"paid\"). Add \"(none)\" for transactions "
@@ -207,7 +207,7 @@ public abstract class AbstractClientCallbacksForJDBC implements WaltzClientCallb
         try (operation) {
             return operation.run();
         } catch (SQLException error) {
-            throw new WaltzClientRuntimeException("can't " + action + ": " + error.getMessage(), error);
+            throw new WaltzClientRuntimeException("can't " + action + ": " + Throwables.messageOf(error), error);
         }
     }
 

@@ -1,8 +1,9 @@
 package waltz.client;
 
 /**
- * What a decision of {@link Entities#decideWith} carries besides its changes. It is committed atomically with them, or
- * dropped if the decision throws. After the decision has returned, the methods throw {@link IllegalStateException}.
+ * What a decision on entities carries besides its changes. It is committed atomically with them, or dropped if the
+ * decision throws. {@link Entities#decideWith} and {@link EntityContext#attachments} provide it. After the decision has
+ * returned, the methods throw {@link IllegalStateException}.
  */
 public final class Attachments {
     private final Handle entities;
@@ -43,7 +44,8 @@ public final class Attachments {
 
     /**
      * Names the request, so that it is committed at most once. If the name is already in the log, the call throws
-     * {@link RepeatedException} even if the decision declines or throws, so call this first.
+     * {@link RepeatedException} even if the decision declines or throws, so call this first. A {@link NamedRequest}
+     * does the same, and can also have a fingerprint and store an answer.
      */
     public synchronized Attachments once(String request) {
         requireRunning();
@@ -55,6 +57,11 @@ public final class Attachments {
     @Deprecated
     public Attachments once(String request, long since) {
         return once(request);
+    }
+
+    /** Whether the decision has added nothing but request names. */
+    synchronized boolean isEmpty() {
+        return draft == null;
     }
 
     /** Passes everything but the request names to the native library. */
@@ -74,7 +81,7 @@ public final class Attachments {
         return draft;
     }
 
-    private void requireRunning() {
+    synchronized void requireRunning() {
         if (hasEnded) {
             throw new IllegalStateException("this decision has returned, so the call would have no effect");
         }

@@ -34,6 +34,27 @@ abstract class ClientFuture<T> extends CompletableFuture<T> {
         return false;
     }
 
+    /**
+     * Completes it with the error, or with the result if the error is null, and never throws. If a stage of the
+     * application throws an exception whose {@code toString} fails, {@link CompletableFuture} passes that failure on to
+     * the completing thread, and skips the remaining stages. Completing it again runs them.
+     */
+    void deliver(T result, Throwable error) {
+        do {
+            try {
+                if (error == null) {
+                    complete(result);
+                } else {
+                    completeExceptionally(error);
+                }
+                return;
+            } catch (Throwable failure) {
+                Threads.LOG.log(System.Logger.Level.ERROR, "a stage that is chained to a future has thrown an "
+                    + "exception whose toString() fails, so it will never complete; correct that method", failure);
+            }
+        } while (getNumberOfDependents() > 0);
+    }
+
     @Override
     public <U> CompletableFuture<U> newIncompleteFuture() {
         return new Stage<>(origin());

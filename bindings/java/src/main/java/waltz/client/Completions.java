@@ -78,7 +78,7 @@ final class Completions implements Runnable {
             if (call != null && told.get(index + 2) == null) {
                 call.succeed(told.get(index + 1));
             } else if (call != null) {
-                call.completeExceptionally(Reply.exceptionOf(told.get(index + 2)));
+                call.deliver(null, Reply.exceptionOf(told.get(index + 2)));
             }
         }
     }
@@ -115,7 +115,7 @@ final class Completions implements Runnable {
 
         @SuppressWarnings("unchecked")
         void succeed(Object result) {
-            complete((T) result);
+            deliver((T) result, null);
         }
 
         @Override

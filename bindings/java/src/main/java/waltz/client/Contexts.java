@@ -56,10 +56,10 @@ final class Contexts {
             permits.release(taken);
             throw error;
         }
-        submission.ended().whenComplete((end, error) -> {
+        submission.ended().thenAccept(end -> {
             permits.release(taken);
-            if (error != null) {
-                Threads.tell(() -> context.onException(error));
+            if (end.failure() != null) {
+                Threads.tell(() -> context.onException(end.failure()));
             } else if (end.transactionId() == null) {
                 Threads.tell(() -> context.onCompletion(false));
             }

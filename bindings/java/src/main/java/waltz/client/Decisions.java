@@ -21,12 +21,12 @@ final class Decisions {
         } catch (WaltzClientRuntimeException | IllegalArgumentException error) {
             return CompletableFuture.failedFuture(error);
         }
-        CompletableFuture<Decided<T>> decided = new Result<>(submission, partition);
-        submission.ended().whenComplete((end, error) -> {
-            if (error == null) {
-                decided.complete(resultOf(value.get(), end));
+        Result<Decided<T>> decided = new Result<>(submission, partition);
+        submission.ended().thenAccept(end -> {
+            if (end.failure() == null) {
+                decided.deliver(resultOf(value.get(), end), null);
             } else {
-                decided.completeExceptionally(error);
+                decided.deliver(null, Throwables.forFuture("the decision failed: ", end.failure()));
             }
         });
         decided.whenComplete((ignored, error) -> {

@@ -5,6 +5,7 @@ import java.lang.reflect.Field;
 import java.net.Socket;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.util.Iterator;
 
 /** What JDBC has no portable call for. The jar depends on no driver, so this uses reflection. */
 final class Drivers {
@@ -53,9 +54,10 @@ final class Drivers {
 
     /** The function in PostgreSQL's source that has reported an error, or null. A batch wraps that error. */
     static String routineOf(SQLException error) {
-        for (Throwable chained : error) {
+        Iterator<Throwable> chain = error.iterator();
+        for (int count = 0; count < Throwables.MAX_CAUSES && chain.hasNext(); count++) {
             try {
-                Object fields = invoke(chained, "getServerErrorMessage");
+                Object fields = invoke(chain.next(), "getServerErrorMessage");
                 if (fields != null) {
                     return (String) invoke(fields, "getRoutine");
                 }

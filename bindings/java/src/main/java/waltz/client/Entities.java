@@ -1,16 +1,20 @@
 package waltz.client;
 
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.concurrent.atomic.AtomicLong;
+import java.util.TreeMap;
 import java.util.function.BiFunction;
 import java.util.function.Function;
+import java.util.function.Predicate;
 
 /**
- * Reads and changes the entities of one type. It is created by {@link WaltzClient#entities}, and has a cache and a
- * thread until the client closes. Any number of platform or virtual threads may share it.
+ * Reads and changes the entities of one type. It is created by {@link WaltzClient#entities}, and has a cache until
+ * the client closes. Any number of platform or virtual threads may share it. {@link WaltzClient#decide} changes
+ * entities of several types.
  *
  * <p>Calls block. An interrupt ends a call with an {@link InDoubtException}, because its changes may still commit.
  *
@@ -18,38 +22,30 @@ import java.util.function.Function;
  * @param <C> the changes
  */
 public final class Entities<S, C> {
-    private final AtomicLong numbers;
-    private final EntityType<S, C> type;
-    private final int partitions;
-    private final Deadlocks deadlocks;
-    private final Handle entities;
-    private final EntityWorker<S, C> worker;
+    final EntityCalls calls;
+    final EntityType<S, C> type;
+    /** The number of this type in the native library's calls and tasks. */
+    final long number;
     /** The native library's number of the job that the decisions belong to, or null. */
-    private final Long job;
+    final Long job;
     /** Null if calls have no timeout. */
-    private final Duration timeout;
+    final Duration timeout;
+    private final int partitions;
 
-    Entities(Handle client, Threads threads, Deadlocks deadlocks, EntityType<S, C> type, int partitions) {
-        numbers = new AtomicLong();
-        job = null;
-        timeout = null;
+    Entities(EntityCalls calls, EntityType<S, C> type, int partitions) {
+        this.calls = calls;
         this.type = type;
         this.partitions = partitions;
-        this.deadlocks = deadlocks;
-        Integer capacity = type.capacity().isPresent() ? type.capacity().getAsInt() : null;
-        Integer version = type.snapshots().map(EntityType.Snapshots::version).orElse(null);
-        entities = (Handle) client.ask("entities", type.kind(), partitions, capacity, version);
-        worker = new EntityWorker<>(entities, type);
-        threads.beside("waltz-entities", worker);
+        number = calls.open(type, partitions);
+        job = null;
+        timeout = null;
     }
 
     private Entities(Entities<S, C> shared, Long job, Duration timeout) {
-        numbers = shared.numbers;
+        calls = shared.calls;
         type = shared.type;
         partitions = shared.partitions;
-        deadlocks = shared.deadlocks;
-        entities = shared.entities;
-        worker = shared.worker;
+        number = shared.number;
         this.job = job;
         this.timeout = timeout;
     }
@@ -78,55 +74,80 @@ public final class Entities<S, C> {
         return WaltzClient.partitionOf(type.home(key), partitions);
     }
 
+    /** Returns a reference to an entity for {@link WaltzClient#decide}, with this handle's job and timeout. */
+    public EntityRef<S, C> entity(String key) {
+        return new EntityRef<>(this, key);
+    }
+
     /**
      * Runs a decision on a copy of the entity's latest state, appends its changes, and returns its value. To decline,
-     * the decision returns no changes or throws an exception, which the caller gets. It runs on the thread of these
+     * the decision returns no changes or throws an exception, which the caller gets. It runs on the client's thread for
      * entities, and again after a conflict, so it must not block or have side effects. Decisions that wait for the same
      * entity run in call order, and are committed together.
+     *
+     * @throws IllegalArgumentException if a change would not come back from its JSON as it was, or if
+     *     {@link EntityType#apply} rejects it; in that case its exception is the cause
      */
     public <T> T decide(String key, Function<S, Changes<C, T>> decision) {
-        return decideTogether(List.of(key), states -> decision.apply(states.get(0)));
+        return run(List.of(key), null, (states, attachments) -> decision.apply(states.get(0)));
     }
 
-    /** Like {@link #decide}, for several entities of one partition, whose changes are appended atomically. */
+    /** Like {@link #decide(String, Function)}, but commits at most once for the request's name. */
+    public <T> T decide(String key, NamedRequest<? super T> request, Function<S, Changes<C, T>> decision) {
+        return decideWith(List.of(key), request, (states, attachments) -> decision.apply(states.get(0)));
+    }
+
+    /** Like {@link #decide(String, Function)}, for several entities of one partition, which change atomically. */
     public <T> T decideTogether(List<String> keys, Function<List<S>, Changes<C, T>> decision) {
-        return decideWith(keys, (states, attachments) -> decision.apply(states));
+        return run(keys, null, (states, attachments) -> decision.apply(states));
+    }
+
+    /** Like {@link #decideTogether(List, Function)}, but commits at most once for the request's name. */
+    public <T> T decideTogether(List<String> keys, NamedRequest<? super T> request,
+        Function<List<S>, Changes<C, T>> decision) {
+        return decideWith(keys, request, (states, attachments) -> decision.apply(states));
     }
 
     /**
-     * Like {@link #decide}, for a decision that also adds timers, messages, other transactions, tags, labels, a
-     * condition or a request name. A decision that adds any of them does not share its transaction with others.
+     * Like {@link #decide(String, Function)}, for a decision that also adds timers, messages, other transactions, tags,
+     * labels, a condition or a request name.
      */
     public <T> T decideWith(String key, BiFunction<S, Attachments, Changes<C, T>> decision) {
-        return decideWith(List.of(key), (states, attachments) -> decision.apply(states.get(0), attachments));
+        return run(List.of(key), null, (states, attachments) -> decision.apply(states.get(0), attachments));
+    }
+
+    /** Like {@link #decideWith(String, BiFunction)}, but commits at most once for the request's name. */
+    public <T> T decideWith(String key, NamedRequest<? super T> request,
+        BiFunction<S, Attachments, Changes<C, T>> decision) {
+        return decideWith(List.of(key), request, (states, attachments) -> decision.apply(states.get(0), attachments));
     }
 
     /** Like {@link #decideWith(String, BiFunction)}, for several entities of one partition. */
     public <T> T decideWith(List<String> keys, BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
-        if (job == null) {
-            deadlocks.checkOutsideTrial();
-        }
-        return run(keys, decision);
+        return run(keys, null, decision);
     }
 
-    private <T> T run(List<String> keys, BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
-        Call<T> call = new Call<>(decision);
-        long number = numbers.incrementAndGet();
-        worker.calls.put(number, call::run);
-        try {
-            List<?> homes = keys.stream().map(key -> List.of(key, type.home(key))).toList();
-            if (await(keys, Request.of("decide", number, homes, job, timeout)) instanceof Long earlier) {
-                throw new RepeatedException(earlier);
-            }
-        } finally {
-            worker.calls.remove(number);
-        }
-        return call.result();
+    /** Like {@link #decideWith(List, BiFunction)}, but commits at most once for the request's name. */
+    public <T> T decideWith(List<String> keys, NamedRequest<? super T> request,
+        BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
+        return run(keys, Objects.requireNonNull(request, "the request"), decision);
     }
 
     /** Returns a copy of the entity's latest state, which includes everything committed before the call. */
     public S read(String key) {
-        return run(List.of(key), (states, attachments) -> Changes.none(states.get(0)));
+        return calls.read(entity(key));
+    }
+
+    /**
+     * Waits until the entity's latest state meets a condition, and returns a copy of that state. The condition runs now
+     * and after each change, without polling, on the client's thread for entities, so it must not block or have side
+     * effects. It may miss a state that the next change replaces at once. If it throws, the caller gets the exception.
+     *
+     * @throws ClientTimeoutException if the condition is not met in time
+     */
+    public S awaitState(String key, Predicate<? super S> condition, Duration limit) {
+        return calls.awaitState(entity(key), Objects.requireNonNull(condition, "the condition"),
+            Objects.requireNonNull(limit, "the timeout"));
     }
 
     /**
@@ -137,8 +158,9 @@ public final class Entities<S, C> {
      * @throws RefusedException if the entity can be read, for example because it is already repaired
      */
     public void repair(String key, long transactionId, List<C> changes, String reason) {
-        deadlocks.checkOutsideTrial();
-        await(List.of(key), Request.of("repair", key, type.home(key), transactionId, encode(changes), reason, timeout));
+        List<byte[]> encoded = changes.stream().map(change -> encode(change).json()).toList();
+        calls.append(entity(key),
+            Request.of("repair", number, key, type.home(key), transactionId, encoded, reason, timeout));
     }
 
     /**
@@ -150,98 +172,103 @@ public final class Entities<S, C> {
      * @throws IllegalArgumentException if the client has no read model of this type
      */
     public void awaitApplied(String key, Duration limit) {
-        checkMayWait(List.of(key));
-        entities.ask("wait_until_applied", key, type.home(key), limit == null ? timeout : limit);
+        calls.await(entity(key),
+            Request.of("wait_until_applied", number, key, type.home(key), limit == null ? timeout : limit));
     }
 
     /** Runs the entity check of {@link TestChecks}. */
     void check(boolean byDefault) {
-        if (entities.ask("check", byDefault) instanceof String failure) {
+        if (calls.ask(Request.of("check", number, byDefault)) instanceof String failure) {
             throw new AssertionError(failure);
         }
     }
 
-    /** Returns the changes that entities of this type take from a transaction, each with its entity's key. */
+    String kind() {
+        return type.kind();
+    }
+
+    /**
+     * Returns the changes that entities of this type take from a transaction, each with its entity's key.
+     *
+     * @throws UnreadableException if this program does not understand a change completely
+     */
     public List<Map.Entry<String, C>> changes(Transaction transaction) {
         List<?> locks = transaction.getLocks().stream().map(lock -> List.of(lock.kind(), lock.hash())).toList();
         List<?> found = (List<?>) Native.LIBRARY.ask("entity_changes", type.kind(), transaction.getPartitionId(),
             transaction.transactionId, transaction.getData(), transaction.getEvent(), transaction.getLabels(), locks);
         return found.stream().map(pair -> (List<?>) pair)
-            .map(pair -> Map.entry((String) pair.get(0), type.changes().deserialize((byte[]) pair.get(1)))).toList();
+            .map(pair -> Map.entry((String) pair.get(0), decode((byte[]) pair.get(1), transaction))).toList();
     }
 
-    private List<byte[]> encode(List<C> changes) {
-        return changes.stream().map(type.changes()::serialize).map(Objects::requireNonNull).toList();
-    }
-
-    private void checkMayWait(List<String> keys) {
-        if (Threads.currentDuty() instanceof EntityWorker) {
-            throw new IllegalStateException(
-                "an entity's code cannot wait for entities; read them first, or use decideTogether");
-        }
-        for (String key : keys) {
-            // UTF-8 would store it as "?", so different keys would share an entity.
-            if (key.codePoints().anyMatch(point -> Character.getType(point) == Character.SURROGATE)) {
-                throw new IllegalArgumentException("the key " + key + " is not Unicode: it has an unpaired surrogate");
-            }
-            if (Threads.isOwn() && deadlocks.applies(partition(key))) {
-                throw Deadlocks.inCallback(partition(key), ". Nothing was appended");
-            }
-        }
-    }
-
-    private Object await(List<String> keys, Request request) {
-        checkMayWait(keys);
-        try {
-            return entities.ask(request);
-        } catch (WaltzClientRuntimeException error) {
-            if (error.getCause() instanceof InterruptedException) {
-                throw new InDoubtException("interrupted; changes of " + keys + " may still be committed", null);
-            }
-            throw error;
-        }
-    }
-
-    /** A decision, and the result of its latest run. */
-    private final class Call<T> {
-        private final BiFunction<List<S>, Attachments, Changes<C, T>> decision;
-        private volatile T value;
-        private volatile Throwable error;
-
-        Call(BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
-            this.decision = decision;
-        }
-
-        List<List<byte[]>> run(List<S> states) {
-            Attachments attachments = new Attachments(entities);
+    /**
+     * Tests an entity type against recorded changes, without a cluster. It decodes each change strictly, applies it,
+     * and returns the states by key.
+     *
+     * @param recording the output of {@code waltz feed --all --data --json}
+     * @throws IllegalArgumentException if the recording has no change of the type, or one that the type does not
+     *     understand completely or rejects; the message names its line
+     */
+    public static <S, C> Map<String, S> replayRecorded(EntityType<S, C> type, String recording) {
+        Map<String, S> states = new TreeMap<>();
+        for (Object item : (List<?>) Native.LIBRARY.ask("recorded_changes", type.kind(), recording)) {
+            List<?> fields = (List<?>) item;
+            String key = (String) fields.get(1);
             try {
-                Changes<C, T> changes = decision.apply(states, attachments);
-                if (!changes.byEntity().isEmpty() && changes.byEntity().size() != states.size()) {
-                    throw new IllegalArgumentException(
-                        "the decision has to return " + states.size() + " lists of changes, one for each key");
-                }
-                value = changes.value();
-                error = null;
-                List<List<byte[]>> encoded = changes.byEntity().stream().map(Entities.this::encode).toList();
-                attachments.send();
-                return encoded;
-            } catch (Throwable thrown) {
-                error = thrown;
-                return null;
-            } finally {
-                attachments.end();
+                C change = ChangeCodec.decode(type.changes(), (byte[]) fields.get(2), true);
+                S state = states.containsKey(key) ? states.get(key) : type.copy(type.initial());
+                states.put(key, Objects.requireNonNull(type.apply(state, change), EntityWorker.NOT_NULL));
+            } catch (RuntimeException error) {
+                throw new IllegalArgumentException(fields.get(0) + ": " + Throwables.describe(error), error);
             }
         }
+        return states;
+    }
 
-        T result() {
-            if (error instanceof RuntimeException unchecked) {
-                throw unchecked;
-            } else if (error instanceof Error fatal) {
-                throw fatal;
-            } else if (error != null) {
-                throw new WaltzClientRuntimeException("the decision failed: " + error, error);
+    private C decode(byte[] change, Transaction transaction) {
+        int partition = transaction.getPartitionId();
+        long id = transaction.transactionId;
+        try {
+            try {
+                return ChangeCodec.decode(type.changes(), change, true);
+            } catch (UndecodableChange error) {
+                if (!error.isPartial || (Long) calls.ask(Request.of("is_strict", number, partition, id)) != 0) {
+                    throw error;
+                }
+                return ChangeCodec.decode(type.changes(), change, false);
             }
-            return value;
+        } catch (UndecodableChange error) {
+            UnreadableException unreadable = new UnreadableException("a change of the " + type.kind() + " entities in "
+                + "transaction " + id + " of partition " + partition + " can't be read: " + error, partition, id);
+            unreadable.initCause(error);
+            throw unreadable;
         }
+    }
+
+    ChangeCodec.Written encode(C change) {
+        return ChangeCodec.encode(type.changes(), change);
+    }
+
+    /** Adapts a decision that gets its states, and returns its changes, in the order of its keys. */
+    private <T> T run(List<String> keys, NamedRequest<? super T> request,
+        BiFunction<List<S>, Attachments, Changes<C, T>> decision) {
+        List<EntityRef<S, C>> entities = new ArrayList<>(keys.size());
+        for (String key : keys) {
+            entities.add(entity(key));
+        }
+        return calls.decide(entities, request, context -> {
+            @SuppressWarnings("unchecked")
+            List<S> states = (List<S>) Collections.unmodifiableList(context.states());
+            Changes<C, T> changes = decision.apply(states, context.attachments());
+            if (!changes.byEntity().isEmpty() && changes.byEntity().size() != states.size()) {
+                throw new IllegalArgumentException(
+                    "the decision has to return " + states.size() + " lists of changes, one for each key");
+            }
+            for (int index = 0; index < changes.byEntity().size(); index++) {
+                for (C change : changes.byEntity().get(index)) {
+                    context.add(index, encode(change));
+                }
+            }
+            return changes.value();
+        });
     }
 }

@@ -5,7 +5,7 @@ import java.util.OptionalInt;
 
 /**
  * Describes an event-sourced aggregate, such as an account. An entity's state is the initial state with all of its
- * changes applied.
+ * changes applied. {@link TypedEntity} implements this interface for a state and changes that are records.
  *
  * @param <S> the state
  * @param <C> the changes
@@ -26,12 +26,23 @@ public interface EntityType<S, C> {
     /** Returns a copy that shares nothing mutable with the state. An immutable state is its own copy. */
     S copy(S state);
 
-    /** Returns the conversion of changes to and from JSON. It must be able to read all earlier changes. */
+    /**
+     * Returns the conversion of changes to and from JSON, such as {@link TypedChanges}. It must be able to read all
+     * earlier changes, with all of their fields and digits, and give each new change back as it was.
+     */
     Serializer<C> changes();
 
     /** Returns the part of a key that selects the partition. Entities of one decision need the same partition. */
+    default Home home() {
+        return Home.KEY;
+    }
+
+    /**
+     * Returns the home of a key. Override it only if no {@link Home} fits. The log can't record a function, so each new
+     * entity then costs a search of the type's partitions and one more append.
+     */
     default String home(String key) {
-        return key;
+        return home().of(key);
     }
 
     /**

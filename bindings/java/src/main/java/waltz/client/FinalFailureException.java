@@ -1,8 +1,8 @@
 package waltz.client;
 
 /**
- * Thrown by a job's handler or final decision when no retry can help. The job is parked at once, and later jobs of its
- * key wait for it.
+ * Thrown by a job's handler or final decision when no retry can help. The job's attempts are then used up. Unless the
+ * worker has {@link WorkerOptions#onExhausted}, it is parked at once, and later jobs of its key wait for it.
  */
 public class FinalFailureException extends RuntimeException {
     private static final long serialVersionUID = 1;

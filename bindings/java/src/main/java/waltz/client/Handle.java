@@ -1,7 +1,6 @@
 package waltz.client;
 
 import java.time.Duration;
-import java.util.Objects;
 import java.util.concurrent.TimeoutException;
 
 /** A handle to an object of the native library. After its release, calls throw {@link ClientClosedException}. */
@@ -99,22 +98,14 @@ record Handle(long number) {
             kind = "stale";
         } else if (error instanceof FinalFailureException) {
             kind = "final";
+        } else if (UnreadableException.isCauseOf(error)) {
+            kind = "unreadable";
         }
-        answer(Request.of("fail", kind, describe(error), applied));
+        answer(Request.of("fail", kind, Throwables.describe(error), applied));
     }
 
     void release() {
         Native.release(number);
-    }
-
-    /** The application may override {@code toString} and {@code getMessage}, so they can throw or return null. */
-    private static String describe(Throwable error) {
-        String name = error.getClass().getName();
-        try {
-            return Objects.requireNonNullElse(error.toString(), name);
-        } catch (Throwable failure) {
-            return name + ": <toString() threw " + failure.getClass().getName() + ">";
-        }
     }
 
     private static long left(Duration timeout, long began) {

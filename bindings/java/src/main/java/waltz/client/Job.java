@@ -6,7 +6,8 @@ import java.util.Objects;
  * One attempt at a job.
  *
  * @param id the idempotency key for calls to other systems, which is the same in every attempt
- * @param key the key that orders the job, or null for an event of a worker without a key
+ * @param key the key that orders the job, or null for an event of a worker without a key; for a subscribed
+ *     change, the key of the changed entity
  * @param attempt one more than the number of recorded failures
  * @param transaction the event, timer or delivered message that caused the job
  */
@@ -18,6 +19,20 @@ public record Job(String id, String key, int attempt, Transaction transaction) {
     public String json() {
         Object text = Native.LIBRARY.ask("json_of", transaction.getData(), transaction.getLabels());
         return Serializer.UTF_8.deserialize((byte[]) text);
+    }
+
+    /**
+     * Returns the change that this job is for, in a worker with {@link WorkerOptions#changes}.
+     *
+     * @throws IllegalStateException if the change has another type, or the job is a timer, a message or another event
+     */
+    public <C> C change(Class<C> type) {
+        Object change = RunningJobs.attemptOf(this).change;
+        if (!type.isInstance(change)) {
+            String found = change == null ? "no change of the worker's entities" : "a " + change.getClass().getName();
+            throw new IllegalStateException("job " + id + " has " + found + ", and no " + type.getName());
+        }
+        return type.cast(change);
     }
 
     /**

@@ -197,7 +197,8 @@ final class MarksOperation implements AutoCloseable {
 
     private void reject(String message, Long failure) {
         Throwable error = failure == null ? new SQLException(message) : failures.get(failure.intValue());
-        latestLease.reject(table.framework == null ? error : table.framework.translate(error));
+        TransactionFramework framework = table.framework;
+        latestLease.reject(framework == null ? error : Throwables.callOr(() -> framework.translate(error), error));
     }
 
     /** Lends out the read transaction that a finished "snapshot" leaves open. */

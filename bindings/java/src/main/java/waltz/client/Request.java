@@ -7,6 +7,7 @@ import java.util.Arrays;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.TimeUnit;
 
 /** Encodes a call's name and arguments for {@code native/src/codec.rs}. */
@@ -36,6 +37,19 @@ final class Request {
 
     static long micros(Duration time) {
         return Math.max(0, TimeUnit.MICROSECONDS.convert(time));
+    }
+
+    /** UTF-8 would store an unpaired surrogate as "?", so different keys or names would become equal. */
+    static String requireUnicode(String text, String what) {
+        Objects.requireNonNull(text, what);
+        for (int index = 0; index < text.length();) {
+            int point = text.codePointAt(index);
+            if (point >= Character.MIN_SURROGATE && point <= Character.MAX_SURROGATE) {
+                throw new IllegalArgumentException(what + " " + text + " is not Unicode: it has an unpaired surrogate");
+            }
+            index += Character.charCount(point);
+        }
+        return text;
     }
 
     Request putNumber(long number) {

@@ -13,11 +13,15 @@ final class RunningJobs {
 
     /** The native object of a job, and the final decision that its handler has set. */
     static final class Attempt {
+        /** The subscribed change that the job is for, or null. */
+        final Object change;
+
         private final Handle handle;
         private Decision<?> finalDecision;
         private boolean hasReturned;
 
-        private Attempt(Handle handle) {
+        private Attempt(Handle handle, Object change) {
+            this.change = change;
             this.handle = handle;
         }
 
@@ -36,8 +40,8 @@ final class RunningJobs {
         }
     }
 
-    static Attempt add(Job job, Handle handle) {
-        Attempt attempt = new Attempt(handle);
+    static Attempt add(Job job, Handle handle, Object change) {
+        Attempt attempt = new Attempt(handle, change);
         ATTEMPTS.put(job, attempt);
         return attempt;
     }

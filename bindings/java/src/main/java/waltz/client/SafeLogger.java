@@ -4,8 +4,7 @@ import java.util.ResourceBundle;
 
 /**
  * A logger that never throws, so that logging can't end a thread of the client or fail a job. The logging framework is
- * the application's code, and it calls methods of the application's exceptions. If either fails, the message goes to
- * the standard error stream.
+ * the application's code. If it fails, the message goes to the standard error stream.
  */
 record SafeLogger(System.Logger target) implements System.Logger {
     @Override
@@ -21,7 +20,9 @@ record SafeLogger(System.Logger target) implements System.Logger {
     @Override
     public void log(Level level, ResourceBundle bundle, String message, Throwable error) {
         try {
-            target.log(level, bundle, message, error);
+            if (target.isLoggable(level)) {
+                target.log(level, bundle, message, error == null ? null : Throwables.printable(error));
+            }
         } catch (Throwable failure) {
             print(message, failure);
         }

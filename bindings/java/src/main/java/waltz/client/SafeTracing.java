@@ -47,7 +47,7 @@ final class SafeTracing implements Tracing {
     private static <T> T call(Supplier<T> method, T otherwise) {
         try {
             return method.get();
-        } catch (RuntimeException | Error error) {
+        } catch (Throwable error) {
             Threads.LOG.log(System.Logger.Level.WARNING, "the tracing hook failed; the trace is interrupted", error);
             return otherwise;
         }

@@ -44,8 +44,11 @@ final class Submission {
         }
     }
 
-    /** How a submission ended without an error. The id is null if it declined. */
-    record End(Long transactionId, boolean isApplied) {
+    /**
+     * How a submission ended. The id is null if it declined or failed. The failure is a value, because a future that
+     * fails calls {@code toString} of the application's exception, which may throw.
+     */
+    record End(Long transactionId, boolean isApplied, Throwable failure) {
     }
 
     Submission(Submissions all, Handle submitted, long number, Kind kind, int partition, Code code,
@@ -104,13 +107,9 @@ final class Submission {
 
     /** Throws what a submission that has ended failed with, if anything. */
     void throwFailure() {
-        Throwable failure = ended.handle((end, error) -> error).getNow(null);
-        if (failure instanceof RuntimeException error) {
-            throw error;
-        } else if (failure instanceof Error error) {
-            throw error;
-        } else if (failure != null) {
-            throw new WaltzClientRuntimeException("the decision failed: " + failure, failure);
+        End end = ended.getNow(null);
+        if (end != null && end.failure != null) {
+            throw Throwables.rethrow("the decision failed: ", end.failure);
         }
     }
 
@@ -160,7 +159,7 @@ final class Submission {
     private void release() {
         isOver = true;
         if (latest != null && latest.isNamed() && submitted.ask("repeated") instanceof Long earlier) {
-            thrown = new RepeatedException(earlier);
+            thrown = new RepeatedException(earlier, null);
         }
         submitted.release();
         QueuedExecution execution = queued;
@@ -172,10 +171,10 @@ final class Submission {
     private void complete(List<?> step, Throwable failure) {
         all.pending.remove(this);
         if (failure == null) {
-            ended.complete(new End((Long) step.get(1), (Long) step.get(2) != 0));
+            ended.complete(new End((Long) step.get(1), (Long) step.get(2) != 0, null));
         } else {
-            ended.completeExceptionally(
-                failure instanceof Reply.ApplicationFailed ? applicationError(failure) : failure);
+            ended.complete(
+                new End(null, false, failure instanceof Reply.ApplicationFailed ? applicationError(failure) : failure));
         }
     }
 

@@ -205,7 +205,7 @@ public final class TestChecks {
         try (MarksOperation operation = start(instance)) {
             operation.run();
         } catch (SQLException error) {
-            throw new AssertionError("the checks can't use the database: " + error.getMessage(), error);
+            throw new AssertionError("the checks can't use the database: " + Throwables.messageOf(error), error);
         }
     }
 

@@ -6,6 +6,7 @@ package waltz.client;
  */
 public final class UnreadableException extends WaltzClientRuntimeException {
     private static final long serialVersionUID = 1;
+    private static final int MAX_CAUSES = 20;
 
     /** The partition of the transaction. */
     public final int partitionId;
@@ -16,5 +17,21 @@ public final class UnreadableException extends WaltzClientRuntimeException {
         super(message);
         this.partitionId = partitionId;
         this.transactionId = transactionId;
+    }
+
+    /** Returns whether an error is such an exception, or has one among its causes. */
+    static boolean isCauseOf(Throwable error) {
+        Throwable cause = error;
+        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
+            if (cause instanceof UnreadableException) {
+                return true;
+            }
+            try {
+                cause = cause.getCause();
+            } catch (Throwable overridden) {
+                return false;
+            }
+        }
+        return false;
     }
 }

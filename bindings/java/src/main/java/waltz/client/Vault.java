@@ -117,7 +117,7 @@ public class Vault {
             }
             return answer;
         } catch (Exception error) {
-            return Request.of("fail", error.toString());
+            return Request.of("fail", Throwables.describe(error));
         }
     }
 

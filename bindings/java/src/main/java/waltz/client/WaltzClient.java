@@ -19,6 +19,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
+import java.util.function.Function;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -49,6 +50,7 @@ public class WaltzClient implements AutoCloseable {
     private final Submissions submissions;
     private final Decisions decisions;
     private final Contexts contexts;
+    private final EntityCalls entityCalls;
     /** Null outside of tests. */
     private final TestChecks checks;
     private final int id;
@@ -107,6 +109,7 @@ public class WaltzClient implements AutoCloseable {
         submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation(), checks);
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
+        entityCalls = new EntityCalls(client, threads, deadlocks);
         // Only JDBC callbacks have a stored mark to read. The answer for all others needs no thread.
         Executor markReaders =
             callbacks instanceof AbstractClientCallbacksForJDBC ? threads.pool("waltz-marks", appliers) : Threads::tell;
@@ -358,16 +361,53 @@ public class WaltzClient implements AutoCloseable {
     }
 
     /**
-     * Returns a handle to the entities of one type. Create it once, because it keeps a cache and a thread until this
-     * client closes. The entities are spread over the log's first {@code numPartitions} partitions. The log records
-     * that number, and calls with another one throw {@link RefusedException}.
+     * Returns a handle to the entities of one type. Create it once, because it keeps a cache until this client closes.
+     * The entities are spread over the log's first {@code numPartitions} partitions. The log records that number, and
+     * calls with another one throw {@link RefusedException}. One thread runs the code of all entity types.
      */
     public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
-        Entities<S, C> entities = new Entities<>(client, threads, deadlocks, type, numPartitions);
+        Entities<S, C> entities = new Entities<>(entityCalls, type, numPartitions);
         if (checks != null) {
             checks.onEntities(source, entities);
         }
         return entities;
+    }
+
+    /**
+     * Runs one decision on entities of any types, appends its changes atomically, and returns its value. To decline,
+     * the decision changes nothing or throws an exception, which the caller gets. It runs on the client's thread for
+     * entities, and again after a conflict, so it must not block or have side effects.
+     *
+     * <pre>{@code
+     * var lamp = listings.entity("lamp");
+     * var ada = wallets.entity("ada");
+     * long paid = client.decide(List.of(lamp, ada), context -> {
+     *     long price = context.state(lamp).price();
+     *     context.change(lamp, new Sold()).change(ada, new Paid(price));
+     *     return price;
+     * });
+     * }</pre>
+     *
+     * <p>The call has the shortest {@linkplain Entities#withTimeout timeout} of the entities' handles. It belongs to a
+     * job if any of them is {@linkplain Entities#within within} that job. An interrupt ends it with an
+     * {@link InDoubtException}.
+     *
+     * @throws IllegalArgumentException if the entities are of different partitions, clients or jobs, or if
+     *     {@link EntityType#apply} rejects a change; the exception of {@code apply} is the cause
+     */
+    public <T> T decide(List<? extends EntityRef<?, ?>> entities, Function<EntityContext, T> decision) {
+        return entityCalls.decide(List.copyOf(entities), null, decision);
+    }
+
+    /**
+     * Like {@link #decide(List, Function)}, but commits at most once for the request's name.
+     *
+     * @throws RepeatedException if the name is already in the log
+     * @throws RefusedException if the name is in the log with another fingerprint
+     */
+    public <T> T decide(List<? extends EntityRef<?, ?>> entities, NamedRequest<? super T> request,
+        Function<EntityContext, T> decision) {
+        return entityCalls.decide(List.copyOf(entities), Objects.requireNonNull(request, "the request"), decision);
     }
 
     /**
@@ -390,9 +430,11 @@ public class WaltzClient implements AutoCloseable {
     /** Starts this process's share of a worker, and creates the worker if it is new. */
     public Worker worker(WorkerOptions options, JobHandler handler) {
         Objects.requireNonNull(handler, "the handler");
+        Subscription changes = options.subscriptionIn(this);
         Handle worker = options.schedule != null ? options.schedule.open(client)
-            : (Handle) ((List<?>) client.ask(options.toRequest())).get(0);
-        return new Worker(worker, handler, source, workers, decisions).start(threads, options);
+            : (Handle) ((List<?>) client.ask(options.toRequest(changes))).get(0);
+        Worker.Handlers handlers = new Worker.Handlers(handler, options.onExhausted, changes);
+        return new Worker(worker, handlers, source, workers, decisions).start(threads, options);
     }
 
     /**

@@ -17,15 +17,19 @@ public final class Worker implements AutoCloseable {
     private static final long NANOS_BETWEEN_THREAD_STARTS = TimeUnit.SECONDS.toNanos(1);
 
     private final Handle worker;
-    private final JobHandler handler;
+    private final Handlers handlers;
     private final Transaction.Source source;
     private final Set<Worker> open;
     private final Decisions decisions;
     private final List<Runnable> closeListeners = new CopyOnWriteArrayList<>();
 
-    Worker(Handle worker, JobHandler handler, Transaction.Source source, Set<Worker> open, Decisions decisions) {
+    /** The application's code for a worker. All but the first may be null. */
+    record Handlers(JobHandler handler, ExhaustionHandler onExhausted, Subscription changes) {
+    }
+
+    Worker(Handle worker, Handlers handlers, Transaction.Source source, Set<Worker> open, Decisions decisions) {
         this.worker = worker;
-        this.handler = handler;
+        this.handlers = handlers;
         this.source = source;
         this.open = open;
         this.decisions = decisions;
@@ -122,13 +126,19 @@ public final class Worker implements AutoCloseable {
         try {
             while (Completions.nextOf(runner, Request.of("next")) instanceof List<?> task) {
                 Transaction cause = Transaction.listOf(task.get(0), source).get(0);
-                Job job = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
+                Job whole = new Job((String) task.get(2), (String) task.get(3), ((Long) task.get(4)).intValue(), cause);
                 Handle asker = (Handle) task.get(5);
+                boolean hasChanges = (Long) task.get(7) != 0;
+                Subscription.Chosen chosen = hasChanges ? choose(whole, asker) : new Subscription.Chosen(whole, null);
+                if (chosen == null) {
+                    continue;
+                }
+                Job job = chosen.job();
                 Cancellation closing = Threads.currentCancellation();
                 Execution result = new Execution(cause.getPartitionId(), (Long) task.get(1), asker, closing);
                 Tracing.Scope span = source.tracing().activate(name, job);
                 try (Tracing.Scope scope = cause.tracedIn(span)) {
-                    attempt(job, result, asker, span);
+                    attempt(chosen, handlerFor(task.get(6)), result, asker, span);
                 }
             }
         } finally {
@@ -136,8 +146,33 @@ public final class Worker implements AutoCloseable {
         }
     }
 
-    private void attempt(Job job, Execution result, Handle asker, Tracing.Scope span) {
-        RunningJobs.Attempt attempt = RunningJobs.add(job, asker);
+    /** Returns the job for one change, or ends the attempt and returns null. */
+    private Subscription.Chosen choose(Job whole, Handle asker) {
+        try {
+            Subscription.Chosen chosen = handlers.changes().choose(whole, asker);
+            if (chosen == null) {
+                asker.answer(Request.of("done"));
+            }
+            return chosen;
+        } catch (Throwable error) {
+            fail(whole, asker, error);
+            return null;
+        }
+    }
+
+    private JobHandler handlerFor(Object exhausted) {
+        if (!(exhausted instanceof List<?> fields)) {
+            return handlers.handler();
+        }
+        Exhaustion exhaustion = new Exhaustion(((Long) fields.get(0)).intValue(), (String) fields.get(1));
+        return (job, result) -> handlers.onExhausted().handle(job, exhaustion, result);
+    }
+
+    private void attempt(
+        Subscription.Chosen chosen, JobHandler handler, Execution result, Handle asker, Tracing.Scope span
+    ) {
+        Job job = chosen.job();
+        RunningJobs.Attempt attempt = RunningJobs.add(job, asker, chosen.change());
         try {
             result.snapshots.around(() -> {
                 handler.handle(job, result);
@@ -151,16 +186,27 @@ public final class Worker implements AutoCloseable {
                 throw new IllegalStateException(
                     "the handler has set a result and called finishWith; set the result in the final decision");
             } else {
-                decide(job, handler.adapt(finalDecision), asker);
+                decide(job, handlers.handler().adapt(finalDecision), asker);
             }
         } catch (Throwable error) {
             result.end();
-            asker.fail(error, 0);
+            fail(job, asker, error);
             span.fail(error);
-            String outcome = error instanceof StaleSnapshotException ? " runs again" : " has failed";
-            Threads.LOG.log(Level.WARNING, "job " + job.id() + outcome, error);
         } finally {
             RunningJobs.remove(job);
+        }
+    }
+
+    private static void fail(Job job, Handle asker, Throwable error) {
+        asker.fail(error, 0);
+        if (error instanceof FinalFailureException) {
+            // The handler has chosen this outcome, so a stack trace would tell nothing.
+            String reason = String.valueOf(error.getMessage()).replaceAll("\\p{Cntrl}", " ");
+            Threads.LOG.log(Level.WARNING, "job " + job.id() + " has failed finally: " + reason);
+        } else if (!UnreadableException.isCauseOf(error)) {
+            // The native library logs once that a job waits for a process that can read its changes.
+            String outcome = error instanceof StaleSnapshotException ? " runs again" : " has failed";
+            Threads.LOG.log(Level.WARNING, "job " + job.id() + outcome, error);
         }
     }
 

@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Function;
 
 /**
  * The settings of a {@link Worker}. The methods modify these options and return them for chaining. The log records the
@@ -15,6 +16,7 @@ public final class WorkerOptions {
     final String name;
     /** If this is set, the native library runs this schedule in place of a handler. */
     Recurrence schedule;
+    ExhaustionHandler onExhausted;
 
     private int concurrency = 8;
     private List<String> events;
@@ -26,6 +28,8 @@ public final class WorkerOptions {
     private Duration maxBackoff;
     private Duration timeout;
     private Duration lease;
+    private Function<WaltzClient, Subscription> subscription = client -> null;
+    private boolean readsRows = true;
 
     /** A worker that handles only its timers and messages. The name has up to 48 letters, digits, and "-_.". */
     public WorkerOptions(String name) {
@@ -43,13 +47,33 @@ public final class WorkerOptions {
         return this;
     }
 
+    /**
+     * Makes a job of each change of these entities that has one of the types, or of every change if no type is given.
+     * {@link Job#change} returns it, and {@link Job#key} its entity's key. The changes of one transaction run one after
+     * another, each with its own id, attempts and result. A change that this program cannot decode waits for a process
+     * that can, and uses no attempt.
+     */
+    @SafeVarargs
+    @SuppressWarnings("varargs")
+    public final <C> WorkerOptions changes(Entities<?, C> entities, Class<? extends C>... types) {
+        Objects.requireNonNull(entities, "the entities");
+        return changes(client -> entities, List.<Class<?>>of(types));
+    }
+
+    /** The same for options that exist before their client. The function returns that client's handle. */
+    public WorkerOptions changes(Function<WaltzClient, Entities<?, ?>> entities, List<Class<?>> types) {
+        List<Class<?>> copy = List.copyOf(types);
+        subscription = client -> new Subscription(entities.apply(client), copy);
+        return this;
+    }
+
     /** Names the label, tag or JSON field that orders jobs, such as "customer.id". By default they are not ordered. */
     public WorkerOptions key(String field) {
         key = field;
         return this;
     }
 
-    /** Sets the version of the events and the key; 0 by default. Increase it to remove an event or change the key. */
+    /** Sets the version; 0 by default. Increase it to remove an event or a type of change, or to change the key. */
     public WorkerOptions version(int number) {
         version = number;
         return this;
@@ -91,6 +115,26 @@ public final class WorkerOptions {
         return this;
     }
 
+    /** Ends a job whose attempts are used up with this handler, in place of parking it. */
+    public WorkerOptions onExhausted(ExhaustionHandler handler) {
+        onExhausted = Objects.requireNonNull(handler, "the handler");
+        return this;
+    }
+
+    /**
+     * Declares that the handlers and final decisions do not read the client's database. Jobs then do not wait for it,
+     * and go on while it is stalled or down. A client with trials still tries each result in its database.
+     */
+    public WorkerOptions readsNoRows() {
+        readsRows = false;
+        return this;
+    }
+
+    /** Returns false after {@link #readsNoRows}. */
+    public boolean readsRows() {
+        return readsRows;
+    }
+
     /** Sets the wait before the first retry; 1 s by default. It doubles with each failure. */
     public WorkerOptions backoff(Duration time) {
         backoff = time;
@@ -118,8 +162,16 @@ public final class WorkerOptions {
         return this;
     }
 
-    Request toRequest() {
+    /** Returns null if the worker subscribes to no changes. */
+    Subscription subscriptionIn(WaltzClient client) {
+        return subscription.apply(client);
+    }
+
+    Request toRequest(Subscription changes) {
+        String kind = changes == null ? null : changes.entities().kind();
+        List<String> names = changes == null ? List.of() : changes.names();
         return Request.of(
-            "worker", name, events, key, version, start, attempts, backoff, maxBackoff, timeout, lease, concurrency);
+            "worker", name, events, key, version, start, attempts, backoff, maxBackoff, timeout, lease, concurrency,
+            kind, names, onExhausted != null, readsRows);
     }
 }

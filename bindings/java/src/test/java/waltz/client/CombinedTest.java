@@ -20,35 +20,8 @@ class CombinedTest extends OnCluster {
     private static final PartitionLocalLock GOLD = new PartitionLocalLock("plan", "gold");
     private static final Match FROZEN = new Match(List.of("frozen"), List.of());
 
-    private final Entities<Long, String> accounts = client.entities(new Accounts(), 1);
+    private final Entities<Long, String> accounts = client.entities(new Sums("account"), 1);
     private final AtomicInteger runs = new AtomicInteger();
-
-    private static final class Accounts implements EntityType<Long, String> {
-        @Override
-        public String kind() {
-            return "account";
-        }
-
-        @Override
-        public Long initial() {
-            return 0L;
-        }
-
-        @Override
-        public Long apply(Long balance, String change) {
-            return balance + Long.parseLong(change);
-        }
-
-        @Override
-        public Long copy(Long balance) {
-            return balance;
-        }
-
-        @Override
-        public Serializer<String> changes() {
-            return Serializer.UTF_8;
-        }
-    }
 
     private static Changes<String, Long> deposit(Long balance) {
         return Changes.of(List.of("5"), balance + 5);
@@ -134,7 +107,7 @@ class CombinedTest extends OnCluster {
         assertEquals(5, depositWith(attached -> attached.tag(GOLD).label("customer", "ada").followedBy(followers())));
         assertTaggedGroup("account");
         assertEquals("ada", find("account").get(0).getLabels().get("customer"));
-        assertEquals(5, client.entities(new Accounts(), 1).read("a"));
+        assertEquals(5, client.entities(new Sums("account"), 1).read("a"));
     }
 
     @Test
@@ -214,9 +187,9 @@ class CombinedTest extends OnCluster {
     @Test
     void aTransactionThatSaysItIsNotAChangeDoesNotBlockItsEntity() {
         PartitionLocalLock lock = new PartitionLocalLock("account", "a");
-        client.append(0, new Draft("Dear Ada").tag(lock).label("waltz-changes", "none")).join();
+        client.append(0, new Draft("Dear Ada").appendLock(lock).label("waltz-changes", "none")).join();
         assertEquals(5, accounts.decide("a", CombinedTest::deposit));
-        client.append(0, new Draft("Dear Ada").tag(lock)).join();
+        client.append(0, new Draft("Dear Ada").appendLock(lock)).join();
         assertThrows(UnreadableException.class, () -> accounts.read("a"));
     }
 

@@ -8,6 +8,9 @@ import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
+import java.util.concurrent.CountDownLatch;
+import java.util.function.IntConsumer;
+import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Timeout;
 
@@ -42,6 +45,37 @@ abstract class OnCluster {
 
     static <T> T failure(Class<T> kind, CompletableFuture<?> future) {
         return assertInstanceOf(kind, assertThrows(CompletionException.class, future::join).getCause());
+    }
+
+    static double metric(WaltzClient measured, String name) {
+        return measured.getMetrics().stream().filter(metric -> metric.name().equals(name))
+            .flatMap(metric -> metric.samples().stream()).mapToDouble(Metric.Sample::value).sum();
+    }
+
+    /** Starts each call, with its number, on a thread of its own. */
+    static List<CompletableFuture<Void>> onThreads(int count, IntConsumer call) {
+        return IntStream.range(0, count).mapToObj(
+            number -> CompletableFuture.runAsync(() -> call.accept(number), work -> new Thread(work).start())).toList();
+    }
+
+    /** Makes calls while a decision on the entity "a" blocks, so that they wait for the same round. */
+    static void inOneQueue(Entities<?, String> entities, int count, IntConsumer call) throws Exception {
+        CountDownLatch isBlocking = new CountDownLatch(1);
+        CompletableFuture<Void> areWaiting = new CompletableFuture<>();
+        List<CompletableFuture<Void>> calls = new ArrayList<>(onThreads(1, number -> entities.decide("a", state -> {
+            isBlocking.countDown();
+            return Changes.none(areWaiting.join());
+        })));
+        isBlocking.await();
+        calls.addAll(onThreads(count, call));
+        until(() -> Thread.getAllStackTraces().values().stream().filter(OnCluster::waitsForEntities).count() > count);
+        areWaiting.complete(null);
+        calls.forEach(CompletableFuture::join);
+    }
+
+    private static boolean waitsForEntities(StackTraceElement[] stack) {
+        return stack.length > 0 && stack[0].getClassName().equals(Native.class.getName())
+            && List.of(stack).stream().anyMatch(frame -> frame.getMethodName().startsWith("decide"));
     }
 
     /** A decision that appends a text without locks. */

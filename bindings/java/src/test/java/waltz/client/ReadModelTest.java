@@ -2,10 +2,10 @@ package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 import static waltz.client.OnDatabaseServer.execute;
 
 import com.zaxxer.hikari.HikariDataSource;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
@@ -13,6 +13,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.UUID;
+import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -23,33 +24,11 @@ import org.junit.jupiter.params.provider.ValueSource;
 class ReadModelTest extends OnCluster {
     private static final Duration PATIENCE = Duration.ofMinutes(2);
     private static final ReadModel JOURNAL = ReadModel.of(new Sums("account"), ReadModelTest::note);
+    private static final Match CHANGES = new Match(List.of("account"), List.of());
 
     @TempDir
     Path folder;
     private final List<HikariDataSource> pools = new ArrayList<>();
-
-    /** Its serializer accepts any text, but the entity accepts only numbers. */
-    private record Sums(String kind) implements EntityType<Long, String> {
-        @Override
-        public Long initial() {
-            return 0L;
-        }
-
-        @Override
-        public Long apply(Long sum, String change) {
-            return sum + Long.parseLong(change);
-        }
-
-        @Override
-        public Long copy(Long sum) {
-            return sum;
-        }
-
-        @Override
-        public Serializer<String> changes() {
-            return Serializer.UTF_8;
-        }
-    }
 
     /** Unlike the entity, it accepts a fraction. */
     private static void note(String key, String change, Connection rows) throws SQLException {
@@ -160,22 +139,54 @@ class ReadModelTest extends OnCluster {
     }
 
     @Test
-    void theExampleShowsEachDecision() throws Exception {
-        try (RealNode node = new RealNode(folder)) {
-            run(node, System.getenv("WALTZ_TEST_PROGRAM"), "admin", "log", "create", "accounts");
-            String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-            String example = Path.of("../../examples/accounts/Accounts.java").toAbsolutePath().toString();
-            String classPath = System.getProperty("java.class.path");
-            assertEquals("ada 100\n", run(node, java, "-cp", classPath, example, "ada", "100"));
+    void erasuresAndOriginsArriveInTheOrderOfTheLog() throws Exception {
+        SqlKeyStore keys = new SqlKeyStore(newDatabase("sqlite"));
+        List<Object> calls = new CopyOnWriteArrayList<>();
+        ReadModel readModel = ReadModel.of(new Sums("account"), (key, change, origin, connection) -> calls.add(origin))
+            .onErasure((person, connection) -> calls.add(person));
+        try (TestCluster single = new TestCluster(1, 1).withoutChecks();
+            WaltzClient writer = new WaltzClient(JOURNAL.callbacks(newDatabase("h2")), single.config())) {
+            Entities<Long, String> accounts = writer.entities(new Sums("account"), 1);
+            Vault vault = writer.vault(keys);
+            String encrypted = vault.encrypt("bob", Serializer.UTF_8.serialize("secret"));
+            book(accounts, "a", "1");
+            vault.erase("ada");
+            book(accounts, "a", "2");
+            Exception refusal = assertThrows(IllegalArgumentException.class, () -> vault.decrypt(encrypted));
+            assertTrue(refusal.getMessage().contains("onErasure"), refusal.getMessage());
+
+            try (WaltzClient service = new WaltzClient(readModel.callbacks(newDatabase("h2")), single.config())) {
+                service.flushTransactions();
+                assertTrue(service.vault(keys).decrypt(encrypted).isPresent());
+            }
+            List<ChangeOrigin> origins = writer.history(0, -1, CHANGES).transactions().stream()
+                .map(it -> new ChangeOrigin(0, it.transactionId, it.getTime())).toList();
+            assertEquals(List.of(origins.get(0), "ada", origins.get(1)), calls);
         }
     }
 
-    private String run(RealNode node, String... command) throws Exception {
-        ProcessBuilder builder = new ProcessBuilder(command).directory(folder.toFile());
-        builder.environment().put("WALTZ_SERVER", node.address);
-        Process process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
-        String output = new String(process.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
-        assertEquals(0, process.waitFor(), output);
-        return output;
+    @Test
+    void aChangeThatOverflowsAColumnCanBeSkippedOrRepaired() throws Exception {
+        HikariDataSource pool = newDatabase("h2");
+        String longKey = "k".repeat(100);
+        try (WaltzClient service = new WaltzClient(JOURNAL.callbacks(pool), cluster.config())) {
+            Entities<Long, String> accounts = service.entities(new Sums("account"), 1);
+            accounts.decideTogether(List.of("a", longKey),
+                sums -> new Changes<>(List.of(List.of("1"), List.of("2")), null));
+            long id = client.history(0, -1, CHANGES).transactions().get(0).transactionId;
+            until(() -> service.getStandstills().getOrDefault(0, "").contains("change 1 of transaction " + id));
+
+            HikariDataSource skipping = newDatabase("h2");
+            String log = query(pool, "SELECT log_id FROM waltz_marks WHERE partition_id = 0");
+            JdbcOptions options = new JdbcOptions().skipTransactions("0/" + id + "/1@" + log);
+            try (WaltzClient other = new WaltzClient(JOURNAL.callbacks(skipping, options), cluster.config())) {
+                other.flushTransactions();
+            }
+            assertEquals("has a1", journal(skipping));
+
+            accounts.repair(longKey, id, List.of(), "a mistyped key");
+            accounts.awaitApplied("a", PATIENCE);
+            assertEquals("has a1", journal(pool));
+        }
     }
 }

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assumptions.assumeTrue;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.util.List;
 import java.util.Map;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -18,10 +19,11 @@ final class RealNode implements AutoCloseable {
     final String address;
     private final Process process;
 
-    RealNode(Path folder) throws IOException {
+    RealNode(Path folder, String... flags) throws IOException {
         assumeTrue(PROGRAM != null, "WALTZ_TEST_PROGRAM does not name the node's program");
-        process = new ProcessBuilder(PROGRAM, "serve", "--init", "--listen=0", "--data=" + folder.resolve("data"))
-            .redirectError(folder.resolve("log").toFile()).start();
+        var serve = new ProcessBuilder(PROGRAM, "serve", "--init", "--listen=0", "--data=" + folder.resolve("data"));
+        serve.command().addAll(List.of(flags));
+        process = serve.redirectError(folder.resolve("log").toFile()).start();
         Matcher found = Pattern.compile("127\\.0\\.0\\.1:\\d+").matcher("" + process.inputReader().readLine());
         assertTrue(found.find(), "the node did not start");
         address = found.group();

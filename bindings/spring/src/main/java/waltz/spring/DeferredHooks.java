@@ -15,6 +15,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionSynchronizationUtils;
 import org.springframework.util.ClassUtils;
+import waltz.client.Throwables;
 
 /** The hooks of a {@link JoinedTransaction} that has ended, which wait for the outcome of its batch or decision. */
 final class DeferredHooks {
@@ -102,17 +103,23 @@ final class DeferredHooks {
                 TransactionSynchronizationUtils.invokeAfterCommit(synchronizations);
             }
         } finally {
-            TransactionSynchronizationUtils.invokeAfterCompletion(synchronizations, status);
+            synchronizations.forEach(hook -> logFailure("a hook failed after its transaction had completed",
+                () -> hook.afterCompletion(status)));
             resume.run();
         }
     }
 
     /** Like {@link #complete}, for an outcome that an exception must not hide. */
     void completeAndLogFailure(int status) {
+        logFailure("a transaction is committed, but a hook after its commit failed", () -> complete(status));
+    }
+
+    /** Spring's own logging would throw for an exception that can't be printed, and skip the remaining hooks. */
+    private static void logFailure(String message, Runnable hooks) {
         try {
-            complete(status);
-        } catch (RuntimeException error) {
-            LogFactory.getLog("waltz").error("a transaction is committed, but a hook after its commit failed", error);
+            hooks.run();
+        } catch (Throwable error) {
+            LogFactory.getLog("waltz").error(message, Throwables.printable(error));
         }
     }
 

@@ -19,7 +19,7 @@ record ReadModelApplier(ReadModel model, DataSource dataSource) implements Batch
     public void applyTogether(List<Transaction> transactions) throws SQLException {
         Connection connection = DataSourceUtils.doGetConnection(dataSource);
         try {
-            model.apply(transactions, connection);
+            model.apply(transactions, connection, PersistenceContexts::flush);
         } finally {
             DataSourceUtils.releaseConnection(connection, dataSource);
         }

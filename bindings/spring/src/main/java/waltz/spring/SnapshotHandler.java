@@ -8,6 +8,7 @@ import org.springframework.transaction.support.TransactionSynchronization;
 import waltz.client.Decision;
 import waltz.client.Job;
 import waltz.client.JobHandler;
+import waltz.client.Throwables;
 import waltz.client.TransactionBuilder;
 
 /** Runs a handler in a snapshot, unless its mode has none. Its final decision always has a snapshot. */
@@ -20,7 +21,6 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMod
         Set.of("IllegalTransactionStateException", "TransactionRequiredException", "LazyInitializationException");
     /** The SQLSTATE of a write in a read-only transaction. */
     private static final String READ_ONLY_STATE = "25006";
-    private static final int MAX_CAUSES = 20;
 
     /** A handler that has chosen its mode. */
     record WithMode(JobHandler handler, HandlerMode mode) implements JobHandler {
@@ -83,14 +83,12 @@ record SnapshotHandler(SpringCallbacks callbacks, JobHandler handler, HandlerMod
 
     /** Names the other modes if this one may have caused the error. */
     private Exception withAdvice(Exception error) {
-        Throwable cause = error;
-        for (int depth = 0; cause != null && depth < MAX_CAUSES; depth++) {
+        for (Throwable cause : Throwables.chainOf(error)) {
             boolean isWrite = cause instanceof SQLException sql && READ_ONLY_STATE.equals(sql.getSQLState());
             if (isWrite || TRANSACTION_ERRORS.contains(cause.getClass().getSimpleName())) {
-                return new IllegalTransactionStateException(cause.getMessage() + ". " + WITHOUT_SNAPSHOT
+                return new IllegalTransactionStateException(Throwables.messageOf(cause) + ". " + WITHOUT_SNAPSHOT
                     + (isWrite || mode == HandlerMode.READ_ONLY ? "" : ". " + READ_ONLY), error);
             }
-            cause = cause.getCause();
         }
         return error;
     }

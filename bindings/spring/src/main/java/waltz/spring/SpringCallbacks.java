@@ -17,6 +17,7 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 import org.springframework.util.ClassUtils;
 import waltz.client.AbstractClientCallbacksForJDBC;
 import waltz.client.JdbcOptions;
+import waltz.client.Throwables;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClientRuntimeException;
@@ -95,7 +96,7 @@ final class SpringCallbacks extends AbstractClientCallbacksForJDBC {
         } catch (SQLException | RuntimeException error) {
             throw error;
         } catch (Exception error) {
-            throw new WaltzClientRuntimeException("can't apply " + first + ": " + error, error);
+            throw new WaltzClientRuntimeException("can't apply " + first + ": " + Throwables.describe(error), error);
         }
     }
 

@@ -12,6 +12,7 @@ import java.util.concurrent.locks.ReentrantLock;
 import waltz.client.Entities;
 import waltz.client.EntityType;
 import waltz.client.JobHandler;
+import waltz.client.TypedEntity;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
 import waltz.client.Worker;
@@ -46,16 +47,21 @@ final class StarterClient extends WaltzClient {
         return workers.startAndRegister(this, options, Objects.requireNonNull(handler, "the handler"));
     }
 
-    /** Returns the same handle for each instance of an entity type's class. */
+    /** Returns the same handle for all entity types with the same {@link #classOf class}. */
     @SuppressWarnings("unchecked")
     <S, C> Entities<S, C> sharedEntities(EntityType<S, C> type, int partitions) {
-        List<?> key = List.of(type.getClass(), type.kind(), partitions);
+        List<?> key = List.of(classOf(type), type.kind(), partitions);
         return (Entities<S, C>) sharedEntities.computeIfAbsent(key, unused -> entities(type, partitions));
+    }
+
+    /** Returns the application's class that identifies an entity type. For a typed entity, that is its state. */
+    static Class<?> classOf(EntityType<?, ?> type) {
+        return type instanceof TypedEntity<?, ?> typed ? typed.stateType() : type.getClass();
     }
 
     /** Starts a worker that the registry knows. */
     Worker startWorker(WorkerOptions options, JobHandler handler) {
-        return super.worker(options, SnapshotHandler.around(handler, callbacks));
+        return super.worker(options, options.readsRows() ? SnapshotHandler.around(handler, callbacks) : handler);
     }
 
     /** Returns a client without callbacks. Its appends to the partition do not wait for the database. */

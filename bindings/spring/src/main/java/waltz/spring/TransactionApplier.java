@@ -1,6 +1,7 @@
 package waltz.spring;
 
 import org.apache.commons.logging.LogFactory;
+import waltz.client.Throwables;
 import waltz.client.Transaction;
 
 /** The bean that applies committed transactions to the application's database. An application has at most one. */
@@ -16,6 +17,7 @@ public interface TransactionApplier {
     /** Called when a transaction could not be applied. It will be retried. By default this logs the error. */
     default void onFailure(int partitionId, long transactionId, Throwable error) {
         LogFactory.getLog("waltz").error(
-            "transaction " + transactionId + " of partition " + partitionId + " failed to apply and is retried", error);
+            "transaction " + transactionId + " of partition " + partitionId + " failed to apply and is retried",
+            Throwables.printable(error));
     }
 }

@@ -1,15 +1,20 @@
 package waltz.spring;
 
+import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
+import java.util.function.Function;
 import waltz.client.CallLimits;
 import waltz.client.Decided;
 import waltz.client.Decision;
 import waltz.client.Draft;
 import waltz.client.Entities;
+import waltz.client.EntityContext;
+import waltz.client.EntityRef;
 import waltz.client.EntityType;
 import waltz.client.JobHandler;
+import waltz.client.NamedRequest;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientRuntimeException;
 
@@ -117,10 +122,22 @@ public class WaltzTemplate {
     /**
      * Returns the application's handle to the entities of one type, whose calls take at most {@code waltz.timeout}.
      * Call this wherever you need the handle, and do not keep it: a restart of the application context replaces it.
+     * Types with the same kind and class, or class of state, share the handle that the first of them has opened.
      * {@link WaltzClient#entities} describes the arguments.
      */
     public <S, C> Entities<S, C> entities(EntityType<S, C> type, int numPartitions) {
         return lifecycle.client().sharedEntities(type, numPartitions).withTimeout(defaultLimits.timeout());
+    }
+
+    /** Runs {@linkplain WaltzClient#decide(List, Function) one decision} on entities from {@link #entities}. */
+    public <T> T decide(List<? extends EntityRef<?, ?>> entities, Function<EntityContext, T> decision) {
+        return lifecycle.client().decide(entities, decision);
+    }
+
+    /** Like {@link #decide(List, Function)}, but commits at most once for the request's name. */
+    public <T> T decide(List<? extends EntityRef<?, ?>> entities, NamedRequest<? super T> request,
+        Function<EntityContext, T> decision) {
+        return lifecycle.client().decide(entities, request, decision);
     }
 
     /**

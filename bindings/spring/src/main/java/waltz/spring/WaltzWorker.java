@@ -31,6 +31,18 @@ public @interface WaltzWorker {
     String[] events() default {};
 
     /**
+     * The class of the {@link waltz.client.EntityType} bean whose changes are jobs, or the state of such a
+     * {@link waltz.client.TypedEntity} bean. It needs {@link #partitions}. See {@link waltz.client.Job#change}.
+     */
+    Class<?> entities() default void.class;
+
+    /** The number of partitions of the {@link #entities}. */
+    String partitions() default "";
+
+    /** The types of the changes of {@link #entities} that are jobs; all by default. */
+    Class<?>[] changes() default {};
+
+    /**
      * Makes this a recurring job, which runs once for all instances at each time of a Spring cron expression. Its
      * transaction has the event {@code NAME-schedule}, and the time as its data.
      */
@@ -60,6 +72,12 @@ public @interface WaltzWorker {
     /** How many failed attempts park a job. */
     String attempts() default "";
 
+    /**
+     * Names the method of the same bean that ends a job whose attempts are used up. It may also take a
+     * {@link waltz.client.Exhaustion}, and runs without a snapshot.
+     */
+    String onExhausted() default "";
+
     /** The wait before the first retry. */
     String backoff() default "";
 
@@ -74,4 +92,7 @@ public @interface WaltzWorker {
 
     /** False has the effect of {@link WaltzTemplate#withoutSnapshot}. */
     boolean snapshot() default true;
+
+    /** False has the effect of {@link waltz.client.WorkerOptions#readsNoRows}, and leaves out all snapshots. */
+    boolean readsRows() default true;
 }

@@ -20,6 +20,7 @@ import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotatedElementUtils;
 import org.springframework.core.annotation.AnnotationUtils;
 import org.springframework.util.ClassUtils;
+import waltz.client.EntityType;
 import waltz.client.JobHandler;
 import waltz.client.Recurrence;
 import waltz.client.WorkerOptions;
@@ -35,7 +36,7 @@ final class WorkerDeclaration {
     private ZoneId zone = ZoneId.of("UTC");
     private Recurrence schedule;
 
-    private WorkerDeclaration(ConfigurableListableBeanFactory beans, WaltzWorker annotation, JobHandler method) {
+    private WorkerDeclaration(ConfigurableListableBeanFactory beans, WaltzWorker annotation, WorkerMethod method) {
         this.beans = beans;
         this.handler = new SnapshotHandler.WithMode(
             method, annotation.snapshot() ? HandlerMode.READ_ONLY : HandlerMode.WITHOUT_SNAPSHOT);
@@ -61,6 +62,11 @@ final class WorkerDeclaration {
         read("maxBackoff", annotation.maxBackoff(), text -> options.maxBackoff(DurationStyle.detectAndParse(text)));
         read("timeout", annotation.timeout(), text -> options.timeout(DurationStyle.detectAndParse(text)));
         read("lease", annotation.lease(), text -> options.lease(DurationStyle.detectAndParse(text)));
+        read("onExhausted", annotation.onExhausted(), text -> options.onExhausted(method.sibling(text)));
+        if (!annotation.readsRows()) {
+            options.readsNoRows();
+        }
+        subscribe(annotation);
     }
 
     /** Finds the annotated methods of all beans. A lazy bean that has one is created. */
@@ -141,6 +147,26 @@ final class WorkerDeclaration {
             throw new IllegalArgumentException(
                 "can't use " + attribute + " = \"" + raw + "\": " + error.getMessage(), error);
         }
+    }
+
+    private void subscribe(WaltzWorker annotation) {
+        if (annotation.entities() == void.class && annotation.changes().length == 0) {
+            return;
+        }
+        List<?> found = beans.getBeanProvider(EntityType.class).stream()
+            .filter(bean -> annotation.entities().isAssignableFrom(StarterClient.classOf(bean))).toList();
+        if (found.size() != 1) {
+            throw new IllegalArgumentException("its entities must be the class of exactly one EntityType bean, or the "
+                + "state of exactly one TypedEntity bean");
+        }
+        EntityType<?, ?> type = (EntityType<?, ?>) found.get(0);
+        List<Integer> partitions = new ArrayList<>();
+        read("partitions", annotation.partitions(), text -> partitions.add(Integer.parseInt(text)));
+        if (partitions.isEmpty()) {
+            throw new IllegalArgumentException("it has entities, but not their number of partitions");
+        }
+        options.changes(
+            client -> ((StarterClient) client).sharedEntities(type, partitions.get(0)), List.of(annotation.changes()));
     }
 
     private void startAt(String text) {

@@ -4,6 +4,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.util.List;
+import java.util.Optional;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -23,9 +24,12 @@ import org.springframework.transaction.support.TransactionTemplate;
 import waltz.client.Changes;
 import waltz.client.Draft;
 import waltz.client.Entities;
+import waltz.client.EntityRef;
 import waltz.client.EntityType;
+import waltz.client.NamedRequest;
 import waltz.client.PartitionLocalLock;
 import waltz.client.ReadModel;
+import waltz.client.RepeatedException;
 import waltz.client.Serializer;
 import waltz.spring.test.WithChecks;
 import waltz.spring.test.WithTestCluster;
@@ -104,6 +108,24 @@ class ReadModelTest {
     @BeforeEach
     void createTable() {
         jdbc.execute("CREATE TABLE IF NOT EXISTS balances (account VARCHAR(100) PRIMARY KEY, cents BIGINT NOT NULL)");
+    }
+
+    long depositOnce(String request, String key, long cents) {
+        EntityRef<Long, Long> account = waltz.entities(new Account(), 4).entity(key);
+        return waltz.decide(List.of(account), NamedRequest.of(request).storeAnswer(new Account()), context -> {
+            context.change(account, cents);
+            return context.state(account) + cents;
+        });
+    }
+
+    @Test
+    void aRepeatedRequestReachesTheReadModelOnce() {
+        assertEquals(30, depositOnce("deposit-1", "bo", 30));
+        RepeatedException repeat = assertThrows(RepeatedException.class, () -> depositOnce("deposit-1", "bo", 30));
+        assertEquals(Optional.of(30L), repeat.answer(new Account()));
+        EntityRef<Long, Long> account = waltz.entities(new Account(), 4).entity("bo");
+        assertEquals(30, (long) waltz.decide(List.of(account), context -> context.state(account)));
+        assertEquals(31, deposit("bo", 1));
     }
 
     @Test

@@ -16,9 +16,15 @@ import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.scheduling.annotation.Async;
+import waltz.client.Changes;
 import waltz.client.Draft;
+import waltz.client.Entities;
+import waltz.client.EntityType;
+import waltz.client.Exhaustion;
 import waltz.client.Job;
+import waltz.client.JobFailures;
 import waltz.client.RefusedException;
+import waltz.client.Serializer;
 import waltz.client.TestCluster;
 import waltz.client.Transaction;
 import waltz.client.TransactionBuilder;
@@ -43,6 +49,47 @@ class WorkerMethodsTest {
         @WaltzWorker(name = "failing", events = "failed", attempts = "1")
         public void run() {
             throw new ArithmeticException("out of paper");
+        }
+    }
+
+    static class Orders implements EntityType<Integer, String> {
+        @Override
+        public String kind() {
+            return "order";
+        }
+
+        @Override
+        public Integer initial() {
+            return 0;
+        }
+
+        @Override
+        public Integer apply(Integer changes, String change) {
+            return changes + 1;
+        }
+
+        @Override
+        public Integer copy(Integer changes) {
+            return changes;
+        }
+
+        @Override
+        public Serializer<String> changes() {
+            return Serializer.UTF_8;
+        }
+    }
+
+    static class Payments {
+        final List<String> refunds = new CopyOnWriteArrayList<>();
+
+        @WaltzWorker(name = "charge", entities = Orders.class, partitions = "4", changes = String.class,
+            attempts = "1", onExhausted = "refund", readsRows = false)
+        void charge() {
+            throw new IllegalStateException("the provider is down");
+        }
+
+        void refund(Job job, Exhaustion exhaustion) {
+            refunds.add(job.key() + " " + job.change(String.class) + " after " + exhaustion.attempts());
         }
     }
 
@@ -148,6 +195,21 @@ class WorkerMethodsTest {
                 () -> waltz.client().waitForJobs(Duration.ofMinutes(1))).getMessage();
             assertTrue(failure.contains("ArithmeticException: out of paper"), failure);
             assertEquals(List.of("advice of mail", "shipped ada in 1", "advice of run"), mailer.calls);
+        }
+    }
+
+    @Test
+    void aMethodSubscribesToChangesAndAnotherEndsItsExhaustedJobs() {
+        try (TestCluster cluster = new TestCluster(4, 1).withoutChecks();
+            AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext()) {
+            context.register(WaltzAutoConfiguration.class, Orders.class, Payments.class);
+            context.registerBean(WaltzClientConfig.class, () -> cluster.config());
+            context.refresh();
+            WaltzTemplate waltz = context.getBean(WaltzTemplate.class);
+            Entities<Integer, String> orders = waltz.entities(context.getBean(Orders.class), 4);
+            orders.decide("a", order -> Changes.of(List.of("5", "7"), null));
+            assertEquals(List.of(), waltz.client().waitForJobs(Duration.ofMinutes(1), JobFailures.RETRY));
+            assertEquals(List.of("a 5 after 1", "a 7 after 1"), context.getBean(Payments.class).refunds);
         }
     }
 

@@ -1,0 +1,23 @@
+//! `Call`, what the driver keeps of a decision while the machine knows only its number.
+
+use std::sync::Arc;
+
+use waltz_entities::{Entity, Name};
+
+use crate::entities::model::Decision;
+use crate::entities::staging::Staging;
+use crate::entities::store::Store;
+use crate::entities::subject::Member;
+
+/// `members`, `entities` and `stores` have the same order.
+pub(in crate::entities) struct Call {
+    pub(in crate::entities) members: Arc<[Member]>,
+    pub(in crate::entities) entities: Vec<Entity>,
+    pub(in crate::entities) stores: Vec<Arc<Store>>,
+    /// `None` only tries whether the entities can be used.
+    pub(in crate::entities) decision: Option<Arc<dyn Decision>>,
+    pub(in crate::entities) request: Option<Name>,
+    pub(in crate::entities) request_text: Option<String>,
+    /// Takes the decision's transactions instead of the log, if a job has made it.
+    pub(in crate::entities) staging: Option<Arc<Staging>>,
+}

@@ -1,0 +1,100 @@
+//! Finds what else belongs to a decision: its request name, its other entities, and the transactions that it has attached.
+
+use std::collections::BTreeSet;
+
+use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::query::Query;
+use waltz_protocol::search::Order;
+
+use super::EntityId;
+use super::contents::named_entities;
+use super::walk::Walk;
+use crate::connection::client::Client;
+use crate::entities::format::Name;
+use crate::entities::request;
+use crate::values::error::FeedError;
+use crate::values::transaction::Transaction;
+
+/// How many transactions of a group are searched for entities. A decision has those of its entities first.
+const SEARCHED_MEMBERS: u64 = 32;
+
+/// The request name and the other entities of the decision that has changed an entity.
+pub(super) struct Context {
+    pub(super) request: Option<String>,
+    pub(super) others: Vec<EntityId>,
+}
+
+impl Context {
+    pub(super) async fn read(
+        client: &Client,
+        name: Name<'_>,
+        change: &Transaction,
+    ) -> Result<Self, FeedError> {
+        let mut members = vec![change.clone()];
+        if let Some(group) = change.group() {
+            let (after, end) = (Mark::before(*group.start()), group.end().mark());
+            let middle = end.min(Mark::before(TransactionId(after.count() + SEARCHED_MEMBERS)));
+            // The last transaction has the request name.
+            for range in [(after, middle), (middle.max(Mark::before(*group.end())), end)] {
+                let (partition, step) = (change.partition(), SEARCHED_MEMBERS as usize);
+                let mut walk =
+                    Walk::new(client, partition, Query::new(), range, Order::OldestFirst, step);
+                while let Some(member) = walk.next().await? {
+                    members.extend(Some(member).filter(|member| member.id() != change.id()));
+                }
+            }
+        }
+        Ok(Self::of(name, members))
+    }
+
+    /// Takes the transaction of the change, and then the rest of its group in the log's order.
+    fn of(name: Name<'_>, mut members: Vec<Transaction>) -> Self {
+        let entities_of = |member: &Transaction| {
+            let owners = named_entities(member, Some(name.kind)).into_iter();
+            Vec::from_iter(owners.filter_map(|(_, it)| Some(EntityId::new(it.kind?, it.key))))
+        };
+        // A decision has one transaction for each kind. Any other group is a batch of unrelated transactions.
+        let kinds = members.iter().filter_map(|it| Some(entities_of(it).pop()?.kind));
+        let kinds = Vec::from_iter(kinds);
+        if BTreeSet::from_iter(&kinds).len() < kinds.len() {
+            members.truncate(1);
+        }
+        let own = members[0].id();
+        let request = members.iter().filter(|it| it.id() >= own).find_map(request::text_of);
+        let request = request.map(str::to_owned);
+        members.sort_by_key(Transaction::id);
+        let mut others = Vec::from_iter(members.iter().flat_map(entities_of));
+        others.retain(|other| other.kind != name.kind || other.key != name.key);
+        Self { request, others }
+    }
+}
+
+#[cfg(feature = "workers")]
+impl super::Inspector {
+    /// Returns those of the `ids` that are a transaction of the entity, or follow one in its atomic group. The flag is set
+    /// if it has given up before the oldest ids.
+    pub(crate) async fn attached(
+        &self,
+        entity: &EntityId,
+        partition: waltz_protocol::id::PartitionId,
+        mut ids: BTreeSet<TransactionId>,
+    ) -> Result<(BTreeSet<TransactionId>, bool), FeedError> {
+        const MOST_SEARCHES: usize = 200;
+        const STEP: usize = 16;
+        let query = Query::new().lock(entity.name().exact_lock());
+        let mut attached = BTreeSet::new();
+        // Each search settles the newest remaining id, and all ids back to the oldest transaction that it finds.
+        for _ in 0..MOST_SEARCHES {
+            let Some(newest) = ids.last() else { break };
+            let range = (Mark::NONE, newest.mark());
+            let mut walk =
+                Walk::new(&self.client, partition, query.clone(), range, Order::NewestFirst, STEP);
+            for _ in 0..STEP {
+                let Some(own) = walk.next().await? else { return Ok((attached, false)) };
+                let last = own.group().map_or(own.id(), |group| *group.end());
+                attached.extend(ids.split_off(&own.id()).into_iter().filter(|id| *id <= last));
+            }
+        }
+        Ok((attached, !ids.is_empty()))
+    }
+}

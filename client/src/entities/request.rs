@@ -1,0 +1,124 @@
+//! `Request`, the name and the fingerprint of a decision on entities, and how the log stores them.
+//!
+//! The last transaction of the decision writes the name's lock. It has the label `waltz-fingerprint` if the caller has
+//! given a fingerprint, and `waltz-answer` if the decision stores its answer, as JSON. The label `waltz-request` has the name
+//! itself, only to be shown to operators. A name that is longer than 256 bytes, or was given to `once`, has no such label.
+
+use sha2::{Digest, Sha256};
+use waltz_entities::{Earlier, Name};
+
+use super::error::EntityError;
+use crate::values::context::AppendRequest;
+use crate::values::request_name::RequestName;
+use crate::values::transaction::Transaction;
+
+const TEXT: &str = "waltz-request";
+const LONGEST_TEXT: usize = 256;
+const FINGERPRINT: &str = "waltz-fingerprint";
+const ANSWER: &str = "waltz-answer";
+/// How much of a fingerprint's SHA-256 is stored.
+const FINGERPRINT_BYTES: usize = 16;
+
+/// The idempotency key of a [decision on entities](crate::EntityDecision::request). A text converts to a request without a
+/// fingerprint.
+#[derive(Debug, Clone)]
+pub struct Request {
+    name: String,
+    fingerprint: Option<String>,
+}
+
+impl Request {
+    /// Takes a name as [`RequestName::new`] does. The log also stores the name's text, which every reader can see and
+    /// nobody can erase, so keep personal data out of it.
+    pub fn new(name: impl Into<String>) -> Self {
+        Self { name: name.into(), fingerprint: None }
+    }
+
+    /// Adds what the request asks for, such as its body. A request that has this name and another fingerprint then fails
+    /// with [`EntityError::Reused`](crate::errors::EntityError::Reused). The log stores only a hash, salted with the name.
+    #[must_use]
+    pub fn fingerprint(self, contents: impl AsRef<[u8]>) -> Self {
+        let salted = Sha256::new_with_prefix((self.name.len() as u64).to_le_bytes())
+            .chain_update(&self.name);
+        let hash = salted.chain_update(contents).finalize();
+        Self { fingerprint: Some(hex::encode(&hash[..FINGERPRINT_BYTES])), ..self }
+    }
+
+    /// The name, if it is short enough to be stored.
+    pub(super) fn text(&self) -> Option<String> {
+        (self.name.len() <= LONGEST_TEXT).then(|| self.name.clone())
+    }
+
+    /// Refuses the empty name. It usually stands for a missing header, and would make unrelated calls repeat each other.
+    pub(super) fn into_name(self) -> Result<Name, EntityError> {
+        if self.name.is_empty() {
+            return Err(EntityError::Invalid(
+                "its request name is empty; give each request its own name".to_owned(),
+            ));
+        }
+        Ok(Name { lock: RequestName::new(&self.name).lock, fingerprint: self.fingerprint })
+    }
+}
+
+impl<T: Into<String>> From<T> for Request {
+    fn from(name: T) -> Self {
+        Self::new(name)
+    }
+}
+
+/// Adds a decision's names and its answer to its last transaction.
+pub(super) fn naming(
+    mut request: AppendRequest,
+    names: &[Name],
+    text: Option<String>,
+    answer: Option<String>,
+) -> AppendRequest {
+    for Name { lock, fingerprint } in names {
+        request = request.write_lock(*lock);
+        request =
+            fingerprint.iter().fold(request, |request, hash| request.label(FINGERPRINT, hash));
+    }
+    let request = text.into_iter().fold(request, |request, text| request.label(TEXT, text));
+    answer.into_iter().fold(request, |request, answer| request.label(ANSWER, answer))
+}
+
+/// The request name that the last transaction of a decision has stored.
+pub(super) fn text_of(transaction: &Transaction) -> Option<&str> {
+    transaction.label(TEXT)
+}
+
+/// Reads what a transaction with a request name has stored.
+pub(super) fn earlier(transaction: &Transaction) -> Earlier {
+    let label = |name| transaction.label(name).map(str::to_owned);
+    Earlier { id: transaction.id(), fingerprint: label(FINGERPRINT), answer: label(ANSWER) }
+}
+
+#[cfg(test)]
+mod tests {
+    use waltz_protocol::id::{PartitionId, TransactionId};
+
+    use super::*;
+
+    #[test]
+    fn stored_requests_keep_their_format() {
+        let named = Request::new("checkout-17").fingerprint("lamp");
+        let (text, name) = (named.text(), named.into_name().expect("it has a name"));
+        let answer = Some("[1]".to_owned());
+        let request = naming(AppendRequest::new(""), std::slice::from_ref(&name), text, answer);
+        let stored =
+            Transaction::new(PartitionId(0), TransactionId(9), request).expect("it is small");
+        let labels = [
+            ("waltz-answer", "[1]"),
+            ("waltz-fingerprint", "13e423e8e50a47af3cf97aa42b289b1a"),
+            ("waltz-request", "checkout-17"),
+        ];
+        assert_eq!(Vec::from_iter(stored.labels()), labels);
+        assert!(stored.has_lock(RequestName::new("checkout-17").lock));
+        assert_eq!(earlier(&stored).fingerprint, name.fingerprint);
+    }
+
+    #[test]
+    fn an_empty_name_is_refused() {
+        assert!(matches!(Request::new("").into_name(), Err(EntityError::Invalid(_))));
+    }
+}

@@ -1,0 +1,144 @@
+//! Claims, with which a slow or distant instance gets its turn on a busy entity.
+//!
+//! A claim is a transaction that asks other instances to hold back their changes of an entity. It is only a lease, and
+//! correctness never rests on it. An entity's claims form a queue in the log's order. An instance waits for each claim
+//! before its own, until the claimant has changed the entity or the lease has passed. Each instance measures a lease
+//! from the moment at which it first waits for that claim, so no clocks are compared.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use waltz_protocol::id::{ClientId, TransactionId};
+use waltz_protocol::time::Time;
+
+/// The cap of a lease, and so the longest time for which a dead instance holds others up.
+pub const LONGEST_LEASE: Duration = Duration::from_secs(2);
+/// A call that has lost conflicts for this long fails.
+pub const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
+const SHORTEST_LEASE: Duration = Duration::from_millis(50);
+/// How long a job keeps its entities after its first run.
+const FIRST_JOB_LEASE: Duration = Duration::from_millis(100);
+/// A round claims its entities after so many conflicts or waits for other claims.
+const LOSSES: u32 = 3;
+/// A lease covers so many attempts, because later claims interrupt the claimant.
+const ATTEMPTS_PER_LEASE: u32 = 4;
+/// How many leases a machine remembers. It waits again for a claim that it has forgotten.
+const REMEMBERED_LEASES: usize = 1024;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Claim {
+    pub id: TransactionId,
+    pub client: ClientId,
+    pub lease: Duration,
+}
+
+/// The open claims of one entity, oldest first. It is a fold over the transactions that change the entity's lock.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Claims(Vec<Claim>);
+
+impl Claims {
+    /// A claim replaces its client's earlier one. A lease of zero only withdraws that.
+    pub fn on_claim(&mut self, claim: Claim) {
+        self.0.retain(|other| other.client != claim.client);
+        if !claim.lease.is_zero() {
+            self.0.push(Claim { lease: claim.lease.min(LONGEST_LEASE), ..claim });
+        }
+    }
+
+    /// Takes any other transaction. A claimant has had its turn, and has outwaited the claims before its own. Any other
+    /// client that changes the entity has outwaited or ignored all of them.
+    pub fn on_transaction(&mut self, client: ClientId, has_changes: bool) {
+        match self.0.iter().position(|claim| claim.client == client) {
+            Some(index) => drop(self.0.drain(..=index)),
+            None if has_changes => self.0.clear(),
+            None => {}
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether a client has an open claim.
+    pub fn includes(&self, client: ClientId) -> bool {
+        self.0.iter().any(|claim| claim.client == client)
+    }
+
+    pub(crate) fn ahead_of(&self, client: ClientId) -> impl Iterator<Item = Claim> {
+        self.0.iter().copied().take_while(move |claim| claim.client != client)
+    }
+}
+
+/// When the leases of other instances end, by this instance's clock.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Leases {
+    ends: BTreeMap<TransactionId, Time>,
+}
+
+impl Leases {
+    /// Returns the end of a lease, which begins now unless it is known.
+    pub(crate) fn end_of(&mut self, id: TransactionId, lease: Duration, now: Time) -> Time {
+        if self.ends.len() >= REMEMBERED_LEASES && !self.ends.contains_key(&id) {
+            let oldest = self.ends.iter().min_by_key(|(_, end)| **end).map(|(id, _)| *id);
+            self.ends.retain(|id, _| Some(*id) != oldest);
+        }
+        *self.ends.entry(id).or_insert(now + lease)
+    }
+}
+
+/// How the first call of a round has fared against other instances.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Contention {
+    /// The conflicts and waits since the round's last claim.
+    losses: u32,
+    /// The lease of that claim.
+    lease: Duration,
+    /// How long the last attempt has taken, from its load to its conflict.
+    attempt: Duration,
+    awaited: Option<TransactionId>,
+}
+
+impl Contention {
+    /// The attempts of a job are in different rounds, so its worker counts their conflicts.
+    pub(crate) fn of_job(conflicts: u32) -> Self {
+        let attempt = job_lease(conflicts) / ATTEMPTS_PER_LEASE;
+        Self { losses: conflicts, attempt, ..Self::default() }
+    }
+
+    pub(crate) fn on_conflict(&mut self, attempt: Duration) {
+        self.losses += 1;
+        self.attempt = attempt;
+    }
+
+    pub(crate) fn on_wait(&mut self, claim: TransactionId) {
+        self.losses += u32::from(self.awaited.replace(claim) != Some(claim));
+    }
+
+    pub(crate) fn has_lost(&self) -> bool {
+        self.losses > 0 || self.has_claimed()
+    }
+
+    pub(crate) fn has_claimed(&self) -> bool {
+        !self.lease.is_zero()
+    }
+
+    /// Whether an attempt is too slow for any lease.
+    pub(crate) fn exceeds_cap(&self) -> bool {
+        self.attempt * ATTEMPTS_PER_LEASE > LONGEST_LEASE
+    }
+
+    /// Returns the lease of a claim if one is due, and counts it as made. Each lease is twice the one that did not suffice.
+    pub(crate) fn take_claim(&mut self) -> Option<Duration> {
+        (self.losses >= LOSSES).then(|| {
+            let wanted = (self.attempt * ATTEMPTS_PER_LEASE).max(self.lease * 2);
+            self.losses = 0;
+            self.lease = wanted.clamp(SHORTEST_LEASE, LONGEST_LEASE);
+            self.lease
+        })
+    }
+}
+
+/// How long a job may take from a decision to the commit of its result. It doubles with each conflict.
+pub(crate) fn job_lease(conflicts: u32) -> Duration {
+    FIRST_JOB_LEASE.saturating_mul(2_u32.saturating_pow(conflicts)).min(LONGEST_LEASE)
+}

@@ -1,0 +1,1 @@
+"""A marketplace on Waltz's entities, FastAPI and SQLAlchemy."""

@@ -1,0 +1,1 @@
+"""The tests of the marketplace. Only `test_marketplace.py` runs without a node."""
