@@ -106,7 +106,7 @@ impl Failure {
                 (None, None) if is_operational => Severity::Unavailable,
                 (_, None) => Severity::Permanent,
             },
-            (_, Dialect::Sqlite) => of_sqlite(code, is_operational, &self.message),
+            (_, Dialect::Sqlite) => of_sqlite(code),
             (_, Dialect::Other) => match state.map(of_sqlstate_class) {
                 None | Some(Severity::Permanent) if is_operational => Severity::Unavailable,
                 severity => severity.unwrap_or(Severity::Permanent),
@@ -180,7 +180,7 @@ fn of_postgres(state: &str) -> Severity {
     }
 }
 
-fn of_sqlite(code: Option<i64>, is_operational: bool, message: &str) -> Severity {
+fn of_sqlite(code: Option<i64>) -> Severity {
     // The low byte of an extended result code is the primary code.
     match code.map(|code| code & 0xff) {
         // Busy, locked.
@@ -189,8 +189,6 @@ fn of_sqlite(code: Option<i64>, is_operational: bool, message: &str) -> Severity
         Some(10 | 14 | 15) => Severity::Unavailable,
         // Out of memory, disk full.
         Some(7 | 13) => Severity::Exhausted,
-        // Python 3.10 exposes nothing but the text, which SQLite never translates.
-        None if is_operational && message.contains("is locked") => Severity::Contention,
         _ => Severity::Permanent,
     }
 }
@@ -222,7 +220,7 @@ mod tests {
             (MySql, Operational, "", 1054, "", Permanent),
             (MySql, Operational, "45000", 1644, "", Permanent),
             (Sqlite, Database, "", 517, "", Contention),
-            (Sqlite, Operational, "", 0, "database is locked", Contention),
+            (Sqlite, Operational, "", 5, "database is locked", Contention),
             (Sqlite, Operational, "", 0, "no such table: locked", Permanent),
             (Sqlite, Database, "", 19, "", Permanent),
             (Other, Operational, "HYT00", 0, "", Unavailable),
