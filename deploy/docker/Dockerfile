@@ -1,6 +1,6 @@
 # syntax=docker/dockerfile:1
 # From the repository's root: docker build --file deploy/docker/Dockerfile --tag waltz .
-FROM rust:1.95-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 WORKDIR /waltz
 # The TLS library contains C and assembly.
 RUN apt-get update \
