@@ -11,7 +11,7 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <cargo.target>${project.basedir}/../target</cargo.target>
     <cargo.profile>release</cargo.profile>
@@ -26,11 +26,11 @@
   <!-- The jar needs only the JDK, and Jackson for typed entities. Tests and the example use the others. -->
   <dependencies>
     <dependency>
-      <groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>2.21.7</version>
+      <groupId>tools.jackson.core</groupId><artifactId>jackson-databind</artifactId><version>3.3.1</version>
       <optional>true</optional>
     </dependency>
     <dependency>
-      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>5.14.4</version>
+      <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter</artifactId><version>6.1.3</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -38,29 +38,29 @@
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.0.2</version>
+      <groupId>com.zaxxer</groupId><artifactId>HikariCP</artifactId><version>7.1.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>com.h2database</groupId><artifactId>h2</artifactId><version>2.5.252</version>
+      <groupId>com.h2database</groupId><artifactId>h2</artifactId><version>2.6.260</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>com.mysql</groupId>
       <artifactId>mysql-connector-j</artifactId>
-      <version>9.4.0</version>
+      <version>26.10.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>org.mariadb.jdbc</groupId><artifactId>mariadb-java-client</artifactId><version>3.5.8</version>
+      <groupId>org.mariadb.jdbc</groupId><artifactId>mariadb-java-client</artifactId><version>4.0.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.13</version>
+      <groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.15</version>
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>org.xerial</groupId><artifactId>sqlite-jdbc</artifactId><version>3.53.2.0</version>
+      <groupId>org.xerial</groupId><artifactId>sqlite-jdbc</artifactId><version>3.55.0.0</version>
       <scope>test</scope>
     </dependency>
   </dependencies>
@@ -75,6 +75,7 @@
         </includes>
         <targetPath>waltz/client/native</targetPath>
       </resource>
+      <!-- The library that was just built replaces a prebuilt one of the same platform. -->
       <resource>
         <directory>${cargo.target}/${cargo.profile}</directory>
         <includes>
@@ -86,7 +87,7 @@
     </resources>
     <plugins>
       <plugin>
-        <groupId>org.codehaus.mojo</groupId><artifactId>exec-maven-plugin</artifactId><version>3.6.3</version>
+        <groupId>org.codehaus.mojo</groupId><artifactId>exec-maven-plugin</artifactId><version>3.8.1</version>
         <executions>
           <execution>
             <phase>generate-resources</phase>
@@ -104,23 +105,19 @@
           </execution>
         </executions>
       </plugin>
+      <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
       <plugin>
-        <artifactId>maven-resources-plugin</artifactId><version>3.3.1</version>
-        <!-- The library that was just built replaces a prebuilt one of the same platform. -->
-        <configuration><overwrite>true</overwrite></configuration>
-      </plugin>
-      <plugin>
-        <artifactId>maven-compiler-plugin</artifactId><version>3.14.1</version>
+        <artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version>
         <configuration>
           <compilerArgs><arg>-Xlint:all,-try</arg></compilerArgs>
         </configuration>
       </plugin>
       <plugin>
-        <artifactId>maven-surefire-plugin</artifactId><version>3.5.4</version>
-        <configuration><argLine>-Xcheck:jni</argLine></configuration>
+        <artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version>
+        <configuration><argLine>--enable-native-access=ALL-UNNAMED -Xcheck:jni</argLine></configuration>
       </plugin>
       <plugin>
-        <artifactId>maven-jar-plugin</artifactId><version>3.4.2</version>
+        <artifactId>maven-jar-plugin</artifactId><version>3.5.1</version>
         <configuration>
           <archive>
             <manifestEntries><Automatic-Module-Name>waltz.client</Automatic-Module-Name></manifestEntries>
@@ -128,14 +125,14 @@
         </configuration>
       </plugin>
       <plugin>
-        <artifactId>maven-source-plugin</artifactId><version>3.3.1</version>
+        <artifactId>maven-source-plugin</artifactId><version>3.5.0</version>
         <configuration><excludeResources>true</excludeResources></configuration>
         <executions>
           <execution><goals><goal>jar-no-fork</goal></goals></execution>
         </executions>
       </plugin>
       <plugin>
-        <artifactId>maven-javadoc-plugin</artifactId><version>3.11.2</version>
+        <artifactId>maven-javadoc-plugin</artifactId><version>3.12.0</version>
         <configuration>
           <doclint>all,-missing</doclint>
           <quiet>true</quiet>
@@ -144,8 +141,8 @@
           <execution><goals><goal>jar</goal></goals></execution>
         </executions>
       </plugin>
-      <plugin><artifactId>maven-install-plugin</artifactId><version>3.1.4</version></plugin>
-      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version></plugin>
+      <plugin><artifactId>maven-install-plugin</artifactId><version>3.2.0</version></plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
       <plugin>
         <artifactId>maven-checkstyle-plugin</artifactId><version>3.6.0</version>
         <configuration>
@@ -162,7 +159,7 @@
         </configuration>
         <dependencies>
           <dependency>
-            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version>
+            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

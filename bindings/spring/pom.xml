@@ -11,9 +11,9 @@
   </licenses>
 
   <properties>
-    <maven.compiler.release>17</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <spring-boot.version>4.2.0</spring-boot.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
     <spring-boot-3.version>3.5.16</spring-boot-3.version>
   </properties>
 
@@ -66,7 +66,7 @@
       <scope>test</scope>
     </dependency>
     <dependency>
-      <groupId>com.fasterxml.jackson.core</groupId><artifactId>jackson-databind</artifactId>
+      <groupId>tools.jackson.core</groupId><artifactId>jackson-databind</artifactId>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -109,9 +109,9 @@
 
   <build>
     <plugins>
-      <plugin><artifactId>maven-resources-plugin</artifactId><version>3.3.1</version></plugin>
+      <plugin><artifactId>maven-resources-plugin</artifactId><version>3.5.0</version></plugin>
       <plugin>
-        <artifactId>maven-compiler-plugin</artifactId><version>3.14.1</version>
+        <artifactId>maven-compiler-plugin</artifactId><version>3.16.0</version>
         <configuration>
           <parameters>true</parameters>
           <compilerArgs><arg>-Xlint:all,-try,-processing,-classfile</arg></compilerArgs>
@@ -124,8 +124,8 @@
         </configuration>
       </plugin>
       <plugin>
-        <artifactId>maven-surefire-plugin</artifactId><version>3.5.4</version>
-        <configuration><argLine>-XX:TieredStopAtLevel=1</argLine></configuration>
+        <artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version>
+        <configuration><argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1</argLine></configuration>
         <executions>
           <execution>
             <id>default-test</id>
@@ -187,7 +187,7 @@
         </executions>
       </plugin>
       <plugin>
-        <artifactId>maven-jar-plugin</artifactId><version>3.4.2</version>
+        <artifactId>maven-jar-plugin</artifactId><version>3.5.1</version>
         <configuration>
           <archive>
             <manifestEntries><Automatic-Module-Name>waltz.spring</Automatic-Module-Name></manifestEntries>
@@ -195,13 +195,13 @@
         </configuration>
       </plugin>
       <plugin>
-        <artifactId>maven-source-plugin</artifactId><version>3.3.1</version>
+        <artifactId>maven-source-plugin</artifactId><version>3.5.0</version>
         <executions>
           <execution><goals><goal>jar-no-fork</goal></goals></execution>
         </executions>
       </plugin>
       <plugin>
-        <artifactId>maven-javadoc-plugin</artifactId><version>3.11.2</version>
+        <artifactId>maven-javadoc-plugin</artifactId><version>3.12.0</version>
         <configuration>
           <doclint>all,-missing</doclint>
           <quiet>true</quiet>
@@ -210,8 +210,8 @@
           <execution><goals><goal>jar</goal></goals></execution>
         </executions>
       </plugin>
-      <plugin><artifactId>maven-install-plugin</artifactId><version>3.1.4</version></plugin>
-      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.8.1</version></plugin>
+      <plugin><artifactId>maven-install-plugin</artifactId><version>3.2.0</version></plugin>
+      <plugin><artifactId>maven-dependency-plugin</artifactId><version>3.11.0</version></plugin>
       <plugin>
         <artifactId>maven-checkstyle-plugin</artifactId><version>3.6.0</version>
         <configuration>
@@ -223,7 +223,7 @@
         </configuration>
         <dependencies>
           <dependency>
-            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version>
+            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

@@ -33,24 +33,25 @@ public final class Marketplace {
     record Listing(String seller, BigDecimal price, int stock) implements EntityState<Listing, ListingChange> {
         @Override
         public Listing apply(ListingChange change) {
-            if (change instanceof Listed listed) {
-                return new Listing(listed.seller, listed.price, listed.units);
-            }
-            int units = change instanceof Taken taken ? -taken.units : ((Returned) change).units;
-            return new Listing(seller, price, stock + units);
+            return switch (change) {
+                case Listed listed -> new Listing(listed.seller, listed.price, listed.units);
+                case Taken(int units) -> new Listing(seller, price, stock - units);
+                case Returned(int units) -> new Listing(seller, price, stock + units);
+            };
         }
     }
 
-    sealed interface WalletChange {
-        BigDecimal amount();
-    }
+    sealed interface WalletChange { }
     record Credited(BigDecimal amount) implements WalletChange { }
     record Debited(BigDecimal amount) implements WalletChange { }
 
     record Wallet(BigDecimal balance) implements EntityState<Wallet, WalletChange> {
         @Override
         public Wallet apply(WalletChange change) {
-            return new Wallet(balance.add(change instanceof Credited ? change.amount() : change.amount().negate()));
+            return switch (change) {
+                case Credited(BigDecimal amount) -> new Wallet(balance.add(amount));
+                case Debited(BigDecimal amount) -> new Wallet(balance.subtract(amount));
+            };
         }
     }
 

@@ -5,7 +5,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -15,9 +15,8 @@
   <description>An order service on Waltz, Spring Boot and JPA</description>
 
   <properties>
-    <!-- The version that the starter is tested with. -->
-    <maven-surefire-plugin.version>3.5.4</maven-surefire-plugin.version>
-    <argLine>-XX:TieredStopAtLevel=1</argLine>
+    <java.version>25</java.version>
+    <argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1</argLine>
   </properties>
 
   <dependencies>
@@ -40,7 +39,19 @@
   <build>
     <finalName>shop</finalName>
     <plugins>
-      <plugin><groupId>org.springframework.boot</groupId><artifactId>spring-boot-maven-plugin</artifactId></plugin>
+      <!-- Waltz's client loads a native library. Java warns about that unless the application allows it. -->
+      <plugin>
+        <artifactId>maven-jar-plugin</artifactId>
+        <configuration>
+          <archive>
+            <manifestEntries><Enable-Native-Access>ALL-UNNAMED</Enable-Native-Access></manifestEntries>
+          </archive>
+        </configuration>
+      </plugin>
+      <plugin>
+        <groupId>org.springframework.boot</groupId><artifactId>spring-boot-maven-plugin</artifactId>
+        <configuration><jvmArguments>--enable-native-access=ALL-UNNAMED</jvmArguments></configuration>
+      </plugin>
       <plugin>
         <artifactId>maven-checkstyle-plugin</artifactId><version>3.6.0</version>
         <configuration>
@@ -51,7 +62,7 @@
         </configuration>
         <dependencies>
           <dependency>
-            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version>
+            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

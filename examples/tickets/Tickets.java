@@ -1,7 +1,3 @@
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import java.io.IOException;
-import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.HashMap;
 import java.util.List;
@@ -11,6 +7,8 @@ import java.util.Scanner;
 import java.util.stream.IntStream;
 import org.pcollections.TreePMap;
 import org.pcollections.TreePSet;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 import waltz.client.Changes;
 import waltz.client.Entities;
 import waltz.client.EntityType;
@@ -45,12 +43,8 @@ public final class Tickets {
 
             @Override
             public Change deserialize(byte[] bytes) {
-                try {
-                    var field = MAPPER.readTree(bytes).properties().iterator().next();
-                    return new Change(field.getKey(), field.getValue());
-                } catch (IOException error) {
-                    throw new UncheckedIOException(error);
-                }
+                var field = MAPPER.readTree(bytes).properties().iterator().next();
+                return new Change(field.getKey(), field.getValue());
             }
         };
 
@@ -98,12 +92,8 @@ public final class Tickets {
 
             @Override
             public Show deserialize(byte[] bytes) {
-                try {
-                    StoredShow stored = MAPPER.readValue(bytes, StoredShow.class);
-                    return new Show(stored.price, TreePSet.from(stored.free), TreePMap.from(stored.tickets));
-                } catch (IOException error) {
-                    throw new UncheckedIOException(error);
-                }
+                StoredShow stored = MAPPER.readValue(bytes, StoredShow.class);
+                return new Show(stored.price, TreePSet.from(stored.free), TreePMap.from(stored.tickets));
             }
         };
     }
@@ -128,14 +118,14 @@ public final class Tickets {
                     yield new Show(fields.get(1).asLong(), TreePSet.from(seats), show.tickets);
                 }
                 case "Reserved" -> {
-                    Ticket ticket = new Ticket(fields.get(1).asText(), fields.get(2).asInt(), "Reserved");
+                    Ticket ticket = new Ticket(fields.get(1).asString(), fields.get(2).asInt(), "Reserved");
                     long order = fields.get(0).asLong();
                     yield new Show(show.price, show.free.minus(ticket.seat), show.tickets.plus(order, ticket));
                 }
                 case "Moved" -> {
                     long order = fields.get(0).asLong();
                     Ticket before = show.tickets.get(order);
-                    Ticket ticket = new Ticket(before.customer, before.seat, fields.get(1).asText());
+                    Ticket ticket = new Ticket(before.customer, before.seat, fields.get(1).asString());
                     var free = ticket.stage.equals("Released") ? show.free.plus(ticket.seat) : show.free;
                     yield new Show(show.price, free, show.tickets.plus(order, ticket));
                 }
@@ -197,7 +187,7 @@ public final class Tickets {
                 case "Opened" -> new Account(change.value.asLong(), true, account.payments);
                 case "Booked" -> new Account(account.balance + change.value.asLong(), account.isOpen, account.payments);
                 case "Settled" -> {
-                    account.payments.put(change.value.get(0).asLong(), change.value.get(1).asText());
+                    account.payments.put(change.value.get(0).asLong(), change.value.get(1).asString());
                     yield account;
                 }
                 default -> throw new IllegalArgumentException("unknown change " + change);

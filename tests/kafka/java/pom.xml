@@ -6,6 +6,7 @@
   <version>0.2.0</version>
   <properties>
     <kafka.version>4.4.0</kafka.version>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>
@@ -28,7 +29,7 @@
         </configuration>
         <dependencies>
           <dependency>
-            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version>
+            <groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>14.6.0</version>
           </dependency>
         </dependencies>
       </plugin>

@@ -4,7 +4,7 @@
 
   <parent>
     <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -12,6 +12,8 @@
   <artifactId>waltz-conformance</artifactId>
   <version>0.2.0</version>
   <description>The Java consumers of the conformance suite</description>
+
+  <properties><java.version>25</java.version></properties>
 
   <dependencies>
     <dependency>

@@ -57,7 +57,7 @@ record Handle(long number) {
 
     private Object await(Duration timeout, Request request, Runnable check) throws TimeoutException {
         long began = System.nanoTime();
-        boolean isVirtual = VirtualThreads.isCurrent();
+        boolean isVirtual = Thread.currentThread().isVirtual();
         Reply reply = new Reply(Native.ask(number, request.bytes(), isVirtual ? 0 : left(timeout, began)));
         if (!reply.isUnfinished()) {
             return reply.result();

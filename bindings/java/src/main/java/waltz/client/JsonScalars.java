@@ -1,17 +1,5 @@
 package waltz.client;
 
-import com.fasterxml.jackson.core.JsonGenerator;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.core.io.NumberOutput;
-import com.fasterxml.jackson.databind.DeserializationContext;
-import com.fasterxml.jackson.databind.JsonDeserializer;
-import com.fasterxml.jackson.databind.JsonMappingException;
-import com.fasterxml.jackson.databind.JsonSerializer;
-import com.fasterxml.jackson.databind.KeyDeserializer;
-import com.fasterxml.jackson.databind.SerializerProvider;
-import com.fasterxml.jackson.databind.module.SimpleModule;
-import java.io.IOException;
 import java.math.BigDecimal;
 import java.math.MathContext;
 import java.time.Duration;
@@ -25,6 +13,16 @@ import java.time.YearMonth;
 import java.time.ZonedDateTime;
 import java.util.List;
 import java.util.function.Function;
+import tools.jackson.core.JsonGenerator;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.databind.DatabindException;
+import tools.jackson.databind.DeserializationContext;
+import tools.jackson.databind.KeyDeserializer;
+import tools.jackson.databind.SerializationContext;
+import tools.jackson.databind.ValueDeserializer;
+import tools.jackson.databind.ValueSerializer;
+import tools.jackson.databind.module.SimpleModule;
 
 /** The JSON of decimals, times and floating-point numbers. */
 final class JsonScalars {
@@ -55,12 +53,11 @@ final class JsonScalars {
         scalars.text(BigDecimal.class, text -> limited(new BigDecimal(text)), it -> limited(it).toPlainString());
         scalars.text(ZonedDateTime.class, ZonedDateTime::parse,
             it -> withSeconds(it.toLocalDateTime()) + it.getOffset());
-        JsonSerializer<Number> floating = new JsonSerializer<>() {
+        ValueSerializer<Number> floating = new ValueSerializer<>() {
             @Override
-            public void serialize(Number value, JsonGenerator generator, SerializerProvider provider)
-                throws IOException {
+            public void serialize(Number value, JsonGenerator generator, SerializationContext context) {
                 if (!Double.isFinite(value.doubleValue())) {
-                    throw JsonMappingException.from(generator, "JSON has no number for " + value);
+                    throw DatabindException.from(generator, "JSON has no number for " + value);
                 }
                 generator.writeNumber(shortest(value));
             }
@@ -80,39 +77,38 @@ final class JsonScalars {
 
     /** Stores a type as a string, also as the key of a map. A decimal is also read from a number's digits. */
     private <T> void text(Class<T> type, Function<String, T> parse, Function<T, String> format) {
-        module.addSerializer(type, new JsonSerializer<>() {
+        module.addSerializer(type, new ValueSerializer<>() {
             @Override
-            public void serialize(T value, JsonGenerator generator, SerializerProvider provider) throws IOException {
+            public void serialize(T value, JsonGenerator generator, SerializationContext context) {
                 generator.writeString(format.apply(value));
             }
-        }).addKeySerializer(type, new JsonSerializer<>() {
+        }).addKeySerializer(type, new ValueSerializer<>() {
             @Override
-            public void serialize(T value, JsonGenerator generator, SerializerProvider provider) throws IOException {
-                generator.writeFieldName(format.apply(value));
+            public void serialize(T value, JsonGenerator generator, SerializationContext context) {
+                generator.writeName(format.apply(value));
             }
-        }).addDeserializer(type, new JsonDeserializer<>() {
+        }).addDeserializer(type, new ValueDeserializer<>() {
             @Override
-            public T deserialize(JsonParser parser, DeserializationContext context) throws IOException {
+            public T deserialize(JsonParser parser, DeserializationContext context) {
                 JsonToken token = parser.currentToken();
                 if (token != JsonToken.VALUE_STRING && !(token.isNumeric() && type == BigDecimal.class)) {
                     return type.cast(context.handleUnexpectedToken(type, parser));
                 }
-                return parse(parse, parser.getText(), context);
+                return parse(parse, parser.getString(), context);
             }
         }).addKeyDeserializer(type, new KeyDeserializer() {
             @Override
-            public Object deserializeKey(String key, DeserializationContext context) throws IOException {
+            public Object deserializeKey(String key, DeserializationContext context) {
                 return parse(parse, key, context);
             }
         });
     }
 
-    private static <T> T parse(Function<String, T> parse, String text, DeserializationContext context)
-        throws IOException {
+    private static <T> T parse(Function<String, T> parse, String text, DeserializationContext context) {
         try {
             return parse.apply(text);
         } catch (RuntimeException error) {
-            throw JsonMappingException.from(context, error.getMessage(), error);
+            throw DatabindException.from(context, error.getMessage(), error);
         }
     }
 
@@ -131,14 +127,10 @@ final class JsonScalars {
         return time.getSecond() == 0 && time.getNano() == 0 ? time + ":00" : time.toString();
     }
 
-    /**
-     * Returns the fewest digits that identify a number, as serde does. {@code Double.toString} has more in Java 17,
-     * such as 1.9999999999999998E23 for 2e23, and strict reading would take the difference for a loss.
-     */
+    /** Returns the fewest digits that identify a number, in the notation of serde. */
     private static String shortest(Number value) {
         boolean isFloat = value instanceof Float;
-        String text = isFloat ? NumberOutput.toString(value.floatValue(), true)
-            : NumberOutput.toString(value.doubleValue(), true);
+        String text = value.toString();
         if (text.indexOf('E') < 0) {
             return text;
         }

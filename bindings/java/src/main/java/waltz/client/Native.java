@@ -53,6 +53,7 @@ final class Native {
         }
     }
 
+    @SuppressWarnings("restricted")
     private static void loadFrom(InputStream library, Path file) throws IOException {
         Files.copy(library, file, StandardCopyOption.REPLACE_EXISTING);
         try {

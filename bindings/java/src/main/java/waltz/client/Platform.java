@@ -65,7 +65,7 @@ record Platform(String os, String arch, boolean hasMusl) {
     private static boolean detectMusl() {
         try {
             return Files.readString(Path.of("/proc/self/maps"), StandardCharsets.ISO_8859_1).contains("/ld-musl-");
-        } catch (IOException | SecurityException notLinux) {
+        } catch (IOException notLinux) {
             return false;
         }
     }

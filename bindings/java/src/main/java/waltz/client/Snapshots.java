@@ -5,8 +5,6 @@ import java.sql.SQLException;
 import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 
 /** The snapshots of one execution of a decision or job. Its outcome counts only if all of them were valid. */
 final class Snapshots {
@@ -22,7 +20,6 @@ final class Snapshots {
     /** Takes the answer of a submitted decision, which needs a lock if it reads. Null for jobs and the checks. */
     private final Handle asker;
     private final List<MarksOperation> open = new CopyOnWriteArrayList<>();
-    private final Lock ending = new ReentrantLock();
     private volatile Exception failure;
 
     Snapshots(Cancellation cancellation) {
@@ -96,8 +93,7 @@ final class Snapshots {
     }
 
     /** Returns the snapshot's failure, or null if it was valid or has ended before. */
-    private Exception end(MarksOperation operation) {
-        ending.lock();
+    private synchronized Exception end(MarksOperation operation) {
         try (operation) {
             if (open.contains(operation)) {
                 operation.endSnapshot();
@@ -108,7 +104,6 @@ final class Snapshots {
             return error;
         } finally {
             open.remove(operation);
-            ending.unlock();
         }
     }
 }

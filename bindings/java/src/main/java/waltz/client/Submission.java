@@ -5,8 +5,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 
 /** Drives one submitted context or decision: executes it whenever the native client requests that. */
 final class Submission {
@@ -23,7 +21,7 @@ final class Submission {
     private final long submittedAt = System.nanoTime();
     private final Cancellation cancellation;
     /** An execution that has lost its trial may still be running, and must not overwrite the next one's result. */
-    private final Lock executing = new ReentrantLock();
+    private final Object executing = new Object();
     private final CompletableFuture<End> ended = new CompletableFuture<>();
     private volatile Throwable thrown;
     private volatile Execution latest;
@@ -215,16 +213,13 @@ final class Submission {
     }
 
     private void execute(Handle asker, Execution execution) {
-        executing.lock();
-        try {
+        synchronized (executing) {
             Lease lease = execution.snapshots.lease;
             if (lease != null && lease.isRevoked()) {
                 asker.fail(Lease.lost(), 0);
             } else {
                 runCode(asker, execution);
             }
-        } finally {
-            executing.unlock();
         }
     }
 

@@ -76,6 +76,6 @@ final class Submissions {
      */
     private long orderKey() {
         Submission outer = running.get();
-        return outer == null ? 2 * Thread.currentThread().getId() : 2 * outer.number() + 1;
+        return outer == null ? 2 * Thread.currentThread().threadId() : 2 * outer.number() + 1;
     }
 }

@@ -11,7 +11,7 @@ import java.util.function.Function;
 /**
  * Stores the records of a sealed interface in the JSON that Rust and Python also use, such as
  * {@code {"Paid":{"unit_price":"12.50"}}}. A {@link TypedEntity} has one, and any other {@link EntityType} can return
- * one from {@link EntityType#changes}. It is immutable, and needs {@code com.fasterxml.jackson.core:jackson-databind}.
+ * one from {@link EntityType#changes}. It is immutable, and needs {@code tools.jackson.core:jackson-databind}.
  *
  * <p>A record's components may be primitives, strings, {@code BigDecimal}, {@code BigInteger}, {@code UUID}, enums,
  * times and dates of {@code java.time}, records, sealed interfaces of records, and lists, sets and maps of those. Their
@@ -21,7 +21,7 @@ import java.util.function.Function;
  * @param <C> the changes
  */
 public final class TypedChanges<C> implements Serializer<C> {
-    private static final String JACKSON = "com.fasterxml.jackson.databind.ObjectMapper";
+    private static final String JACKSON = "tools.jackson.databind.ObjectMapper";
 
     private final Class<C> type;
     private final Variants variants;
@@ -168,8 +168,8 @@ public final class TypedChanges<C> implements Serializer<C> {
         try {
             Class.forName(JACKSON, false, TypedChanges.class.getClassLoader());
         } catch (ClassNotFoundException missing) {
-            throw new IllegalStateException("typed changes need Jackson 2; add the dependency "
-                + "com.fasterxml.jackson.core:jackson-databind", missing);
+            throw new IllegalStateException("typed changes need Jackson 3; add the dependency "
+                + "tools.jackson.core:jackson-databind", missing);
         }
     }
 }

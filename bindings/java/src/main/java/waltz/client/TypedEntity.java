@@ -10,7 +10,7 @@ import java.util.function.UnaryOperator;
 
 /**
  * An entity type whose state and changes are records, so that the library can store, copy and compare them. It is
- * immutable, and needs {@code com.fasterxml.jackson.core:jackson-databind}.
+ * immutable, and needs {@code tools.jackson.core:jackson-databind}.
  *
  * <p>A state may hold what a change may hold (see {@link TypedChanges}), and null. Each decision gets a deep copy of
  * it. For a state with other mutable classes, implement {@link EntityType}.

@@ -1,16 +1,5 @@
 package waltz.client;
 
-import com.fasterxml.jackson.core.JsonGenerator;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.databind.JavaType;
-import com.fasterxml.jackson.databind.JsonMappingException;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import com.fasterxml.jackson.databind.ObjectReader;
-import com.fasterxml.jackson.databind.ObjectWriter;
-import com.fasterxml.jackson.databind.exc.InvalidNullException;
-import java.io.IOException;
 import java.io.StringWriter;
 import java.nio.charset.StandardCharsets;
 import java.util.Arrays;
@@ -18,6 +7,16 @@ import java.util.List;
 import java.util.Objects;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import tools.jackson.core.JacksonException;
+import tools.jackson.core.JsonGenerator;
+import tools.jackson.core.JsonParser;
+import tools.jackson.core.JsonToken;
+import tools.jackson.databind.DatabindException;
+import tools.jackson.databind.JavaType;
+import tools.jackson.databind.ObjectMapper;
+import tools.jackson.databind.ObjectReader;
+import tools.jackson.databind.ObjectWriter;
+import tools.jackson.databind.exc.InvalidNullException;
 
 /**
  * Reads and writes one type with Jackson. Only this class and those that it uses refer to Jackson, so that programs
@@ -55,15 +54,15 @@ final class TypedJson {
         try (JsonParser parser = CHANGES.createParser(json)) {
             JsonToken first = parser.nextToken();
             if (first == JsonToken.VALUE_STRING) {
-                return parser.getText();
+                return parser.getString();
             }
-            String name = first == JsonToken.START_OBJECT ? parser.nextFieldName() : null;
+            String name = first == JsonToken.START_OBJECT ? parser.nextName() : null;
             if (name == null) {
                 return null;
             }
             parser.nextToken();
             return parser.skipChildren().nextToken() == JsonToken.END_OBJECT ? name : null;
-        } catch (IOException error) {
+        } catch (JacksonException error) {
             throw new UndecodableChange(describe(null, "read", error), error);
         }
     }
@@ -82,17 +81,18 @@ final class TypedJson {
                 parser.nextToken();
             }
             if (value == null || parser.nextToken() != null) {
-                throw JsonMappingException.from(parser, value == null ? "it is null" : "more JSON follows it");
+                throw DatabindException.from(parser, value == null ? "it is null" : "more JSON follows it");
             }
             return value;
-        } catch (IOException error) {
+        } catch (JacksonException error) {
             throw new UndecodableChange(describe(name, "read", error), error);
         }
     }
 
     /** Writes a value under a name, or with null as the whole JSON. */
     byte[] write(String name, Object value) {
-        // Jackson's generator for bytes would escape the characters that need two chars.
+        // Jackson's generator for bytes would escape an unpaired surrogate, which Rust can't read. `getBytes` replaces
+        // it, so the check of a new change refuses the text.
         StringWriter text = new StringWriter(128);
         try (JsonGenerator generator = writer.createGenerator(text)) {
             if (name == null) {
@@ -101,26 +101,24 @@ final class TypedJson {
                 generator.writeString(name);
             } else {
                 generator.writeStartObject();
-                generator.writeFieldName(name);
+                generator.writeName(name);
                 writer.writeValue(generator, value);
                 generator.writeEndObject();
             }
-        } catch (IOException error) {
+        } catch (JacksonException error) {
             throw new IllegalArgumentException(describe(name, "written", error), error);
         }
         return text.toString().getBytes(StandardCharsets.UTF_8);
     }
 
-    private static String describe(String name, String action, IOException error) {
-        List<JsonMappingException.Reference> steps =
-            error instanceof JsonMappingException mapping ? mapping.getPath() : List.of();
-        String path = Stream.concat(Stream.of(name), steps.stream().map(JsonMappingException.Reference::getFieldName))
+    private static String describe(String name, String action, JacksonException error) {
+        List<JacksonException.Reference> steps = error.getPath();
+        String path = Stream.concat(Stream.of(name), steps.stream().map(JacksonException.Reference::getPropertyName))
             .filter(Objects::nonNull).collect(Collectors.joining("."));
         String place = path.isEmpty() ? "the JSON" : (steps.isEmpty() ? "the change `" : "the field `") + path + "`";
         if (error instanceof InvalidNullException) {
             return place + " is missing or null; if it may be, make it an Optional";
         }
-        String reason = error instanceof JsonProcessingException known ? known.getOriginalMessage() : error.toString();
-        return place + " can't be " + action + ": " + reason;
+        return place + " can't be " + action + ": " + error.getOriginalMessage();
     }
 }

@@ -1,8 +1,5 @@
 package waltz.client;
 
-import java.lang.invoke.MethodHandle;
-import java.lang.invoke.MethodHandles;
-import java.lang.invoke.MethodType;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
@@ -17,8 +14,6 @@ import java.util.concurrent.locks.LockSupport;
  * and unparks their threads. Only the waiting thread takes a call's result, so a timeout or an interrupt loses none.
  */
 final class VirtualThreads {
-    /** Null before Java 19. */
-    private static final MethodHandle IS_VIRTUAL = findIsVirtual();
     /** The waker thread ends when no virtual thread has waited for this long. */
     private static final long IDLE_MICROS = TimeUnit.SECONDS.toMicros(1);
 
@@ -26,16 +21,6 @@ final class VirtualThreads {
     private static final AtomicBoolean HAS_WAKER = new AtomicBoolean();
 
     private VirtualThreads() {
-    }
-
-    static boolean isCurrent() {
-        try {
-            return IS_VIRTUAL != null && (boolean) IS_VIRTUAL.invokeExact(Thread.currentThread());
-        } catch (RuntimeException | Error error) {
-            throw error;
-        } catch (Throwable impossible) {
-            throw new AssertionError(impossible);
-        }
     }
 
     /** Returns the reply if the call has ended. Otherwise parks until it is worth polling again, and returns null. */
@@ -78,14 +63,6 @@ final class VirtualThreads {
                     return;
                 }
             }
-        }
-    }
-
-    private static MethodHandle findIsVirtual() {
-        try {
-            return MethodHandles.lookup().findVirtual(Thread.class, "isVirtual", MethodType.methodType(boolean.class));
-        } catch (ReflectiveOperationException olderJava) {
-            return null;
         }
     }
 }

@@ -16,8 +16,6 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.stream.Collectors;
@@ -54,8 +52,7 @@ public class WaltzClient implements AutoCloseable {
     /** Null outside of tests. */
     private final TestChecks checks;
     private final int id;
-    /** Not a monitor: before Java 24, a virtual thread that waits in a monitor occupies its carrier thread. */
-    private final Lock choosing = new ReentrantLock();
+    private final Object choosing = new Object();
     /** The mounted partitions; null: all of them. */
     private volatile Set<Integer> chosen;
     private Thread closing;
@@ -476,13 +473,10 @@ public class WaltzClient implements AutoCloseable {
     /** Mounts these partitions and unmounts all others. They accept appends as soon as this method returns. */
     public void setPartitions(Set<Integer> partitionIds) {
         Set<Integer> wanted = Set.copyOf(partitionIds);
-        choosing.lock();
-        try {
+        synchronized (choosing) {
             // A call that is withdrawn may take effect all the same, and getPartitions would not know.
             client.askUninterruptibly(Request.of("set_partitions", wanted));
             chosen = wanted;
-        } finally {
-            choosing.unlock();
         }
     }
 

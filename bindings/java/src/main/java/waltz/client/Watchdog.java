@@ -58,7 +58,7 @@ final class Watchdog {
         onTick = action;
     }
 
-    /** Sleeps, or throws the reason of the cancellation. Before Java 21, Thread.sleep rounds to milliseconds. */
+    /** Sleeps, or throws the reason of the cancellation. It leaves an interrupt set. */
     static void sleep(long nanos, Cancellation cancellation) {
         long end = System.nanoTime() + nanos;
         for (long left = nanos; left > 0; left = end - System.nanoTime()) {

@@ -9,9 +9,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.fasterxml.jackson.annotation.JsonCreator;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonProperty;
-import com.fasterxml.jackson.databind.ObjectMapper;
-import java.io.IOException;
-import java.io.UncheckedIOException;
 import java.math.BigDecimal;
 import java.util.ArrayDeque;
 import java.util.ArrayList;
@@ -35,6 +32,7 @@ import java.util.function.UnaryOperator;
 import org.junit.jupiter.api.Test;
 import org.pcollections.TreePMap;
 import org.pcollections.TreePSet;
+import tools.jackson.databind.ObjectMapper;
 
 /** The state of an entity is what its history says, whatever its snapshots and its copies do. */
 class EntityStatesTest extends OnCluster {
@@ -82,11 +80,7 @@ class EntityStatesTest extends OnCluster {
 
         @Override
         public S deserialize(byte[] bytes) {
-            try {
-                return MAPPER.readerFor(json).readValue(bytes);
-            } catch (IOException error) {
-                throw new UncheckedIOException(error);
-            }
+            return MAPPER.readerFor(json).readValue(bytes);
         }
     }
 

@@ -93,10 +93,9 @@ class HandlerTest extends OnCluster {
     void aJobThatKillsItsProcessIsParkedAndNoOther(@TempDir Path folder) throws Exception {
         try (RealNode node = new RealNode(folder); WaltzClient producer = RealNode.connect(node.address)) {
             IntStream.range(0, 21).forEach(order -> place(producer, order == 5 ? "fatal" : order));
-            String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-            ProcessBuilder service = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp",
-                System.getProperty("java.class.path"), Service.class.getName(), node.address)
-                .redirectErrorStream(true).redirectOutput(folder.resolve("service").toFile());
+            ProcessBuilder service = ChildJvm
+                .command(ChildJvm.CLASS_PATH, "-XX:TieredStopAtLevel=1", Service.class.getName(), node.address)
+                .redirectOutput(folder.resolve("service").toFile());
             for (int deaths = 1; service.start().waitFor() != 0; deaths++) {
                 assertTrue(deaths < 8, "the job still kills every process");
             }

@@ -13,9 +13,7 @@ class LoadingTest {
 
     @Test
     void theLibraryOutlivesTheThreadThatLoadedIt(@TempDir Path folder) throws Exception {
-        String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
-        Process child = new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"), Child.class.getName())
-            .directory(folder.toFile()).redirectErrorStream(true).start();
+        Process child = ChildJvm.command(ChildJvm.CLASS_PATH, Child.class.getName()).directory(folder.toFile()).start();
         String output = new String(child.getInputStream().readAllBytes(), StandardCharsets.UTF_8);
         assertEquals(0, child.waitFor(), output);
         assertEquals(THREADS, output.lines().filter("partition 0"::equals).count(), output);

@@ -8,10 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.fasterxml.jackson.annotation.JsonAlias;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonProperty;
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
-import java.io.UncheckedIOException;
 import java.lang.annotation.ElementType;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
@@ -25,15 +22,19 @@ import java.time.LocalDate;
 import java.time.OffsetDateTime;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
+import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.UUID;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 import org.junit.jupiter.api.function.Executable;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /** The JSON of changes, without a cluster. */
 class TypedChangesTest {
@@ -108,6 +109,9 @@ class TypedChangesTest {
 
     record Card(String lastDigits) implements Method { }
 
+    /** The text of each constant, such as "Days", is not its name. */
+    record Timed(Set<ChronoUnit> units, Map<ChronoUnit, Integer> counts) implements Odd { }
+
     sealed interface Twins { }
 
     record Twin() implements Twins { }
@@ -119,20 +123,12 @@ class TypedChangesTest {
     record Plain<C>(Class<C> type) implements Serializer<C> {
         @Override
         public byte[] serialize(C change) {
-            try {
-                return MAPPER.writeValueAsBytes(change);
-            } catch (IOException error) {
-                throw new UncheckedIOException(error);
-            }
+            return MAPPER.writeValueAsBytes(change);
         }
 
         @Override
         public C deserialize(byte[] json) {
-            try {
-                return MAPPER.readValue(json, type);
-            } catch (IOException error) {
-                throw new UncheckedIOException(error);
-            }
+            return MAPPER.readValue(json, type);
         }
     }
 
@@ -211,6 +207,12 @@ class TypedChangesTest {
         assertRefused("`Charged.fallback.Card.brand`",
             () -> read(ODD, json.replace("\"42\"", "\"42\",\"brand\":\"x\"")));
         assertRefused("`Charged.method`", () -> read(ODD, json.replaceFirst("Cash", "Cheque")));
+    }
+
+    @Test
+    void enumsAreStoredByNameAndKeepTheirOrder() {
+        String json = "{\"Timed\":{\"units\":[\"DAYS\",\"HOURS\"],\"counts\":{\"DAYS\":1,\"HOURS\":2}}}";
+        assertEquals(json, write(ODD, read(ODD, json)));
     }
 
     @Test

@@ -18,13 +18,11 @@ import java.util.stream.LongStream;
 final class VirtualThreadProgram {
     private static final Duration FOREVER = Duration.ofHours(1);
 
-    private final ExecutorService virtual;
+    private final ExecutorService virtual = Executors.newVirtualThreadPerTaskExecutor();
     private final TestCluster cluster = new TestCluster(4, 1).withoutChecks();
     private final WaltzClient client = new WaltzClient(cluster.config());
 
-    private VirtualThreadProgram() throws ReflectiveOperationException {
-        // The tests are compiled for Java 17.
-        virtual = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+    private VirtualThreadProgram() {
     }
 
     public static void main(String[] arguments) throws Exception {

@@ -43,11 +43,10 @@ class WithoutJacksonTest {
 
     @Test
     void onlyTypedEntitiesNeedJackson(@TempDir Path folder) throws Exception {
-        String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
+        String classPath = Stream.of(ChildJvm.CLASS_PATH.split(File.pathSeparator))
             .filter(entry -> !entry.contains("jackson")).collect(Collectors.joining(File.pathSeparator));
         Path output = folder.resolve("output");
-        Process program = new ProcessBuilder(Path.of(System.getProperty("java.home"), "bin", "java").toString(), "-cp",
-            classPath, Program.class.getName()).redirectErrorStream(true).redirectOutput(output.toFile()).start();
+        Process program = ChildJvm.command(classPath, Program.class.getName()).redirectOutput(output.toFile()).start();
         try {
             assertTrue(program.waitFor(2, TimeUnit.MINUTES), "it hangs after printing: " + Files.readString(output));
             String printed = Files.readString(output);

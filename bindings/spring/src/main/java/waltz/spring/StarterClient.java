@@ -7,8 +7,6 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.locks.Lock;
-import java.util.concurrent.locks.ReentrantLock;
 import waltz.client.Entities;
 import waltz.client.EntityType;
 import waltz.client.JobHandler;
@@ -25,7 +23,7 @@ final class StarterClient extends WaltzClient {
     private final WorkerRegistry workers;
     /** By the class and kind of their type, and their number of partitions. */
     private final Map<List<?>, Entities<?, ?>> sharedEntities = new ConcurrentHashMap<>();
-    private final Lock appenderLock = new ReentrantLock();
+    private final Object appenderLock = new Object();
     /** Null until it is needed. */
     private WaltzClient appender;
     private boolean isClosed;
@@ -66,8 +64,7 @@ final class StarterClient extends WaltzClient {
 
     /** Returns a client without callbacks. Its appends to the partition do not wait for the database. */
     WaltzClient appenderTo(int partition) {
-        appenderLock.lock();
-        try {
+        synchronized (appenderLock) {
             if (isClosed) {
                 throw new IllegalStateException("the Waltz client has stopped with the application");
             }
@@ -79,8 +76,6 @@ final class StarterClient extends WaltzClient {
                 appender.setPartitions(mounted);
             }
             return appender;
-        } finally {
-            appenderLock.unlock();
         }
     }
 
@@ -94,14 +89,11 @@ final class StarterClient extends WaltzClient {
     }
 
     private void closeAppender(Duration timeout) {
-        appenderLock.lock();
-        try {
+        synchronized (appenderLock) {
             isClosed = true;
             if (appender != null) {
                 appender.close(timeout);
             }
-        } finally {
-            appenderLock.unlock();
         }
     }
 }
