@@ -18,7 +18,7 @@ import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
 /**
- * A bank on Waltz, with nothing but the JDK, 17 or later:
+ * A bank on Waltz, with nothing but the JDK:
  *
  * <pre>java Bank.java 100 127.0.0.1:7480</pre>
  *
