@@ -37,7 +37,7 @@ class Show(waltz.Entity):
         self.released: HashTrieSet[int] = HashTrieSet()
         self.tickets: HashTrieMap[int, Ticket] = HashTrieMap()
 
-    def __deepcopy__(self, memo: object) -> "Show":
+    def __deepcopy__(self, memo: object) -> Show:
         # All fields are immutable, so a copy can share them.
         return copy.copy(self)
 

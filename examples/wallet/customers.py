@@ -1,7 +1,7 @@
 """Customers' e-mail addresses. They are unique, encrypted in the log, and can be erased."""
 
 import json
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from fastapi import HTTPException
 from sqlalchemy import select, update
@@ -19,7 +19,7 @@ async def decide(decision: waltz.Decision, session: AsyncSession, vault: waltz.A
     if await session.scalar(select(Customer.id).filter_by(email=email)) not in (None, id):
         raise HTTPException(409, "The address belongs to another customer")
     # The time goes into the event, because `apply` has to write the same row whenever it runs.
-    data = json.dumps({"id": id, "email": await vault.encrypt(id, email), "at": datetime.now(timezone.utc).isoformat()})
+    data = json.dumps({"id": id, "email": await vault.encrypt(id, email), "at": datetime.now(UTC).isoformat()})
     decision.append(data, event="registered", write_locks=[waltz.Lock("email", await vault.blind(email))])
     return waltz.NOTHING
 

@@ -39,7 +39,7 @@ WARM_UP_TURNS = {"Python": 1, "Java": 60, "Rust": 1}
 class Shop:
     """A running example, and a client that fills its shows."""
 
-    def __init__(self, process: "subprocess.Popen[str]", client: waltz.Client) -> None:
+    def __init__(self, process: subprocess.Popen[str], client: waltz.Client) -> None:
         self._process = process
         self._client = client
         self._numbers = itertools.count(1)
@@ -89,7 +89,7 @@ def processor_seconds(pid: int) -> float:
 
 
 @contextlib.contextmanager
-def started(language: str, given: argparse.Namespace, node: str) -> Iterator["subprocess.Popen[str]"]:
+def started(language: str, given: argparse.Namespace, node: str) -> Iterator[subprocess.Popen[str]]:
     libraries = os.environ.get("WALTZ_TEST_CLASSPATH", f"{ROOT}/bindings/target/dist/*")
     command = {
         "Python": [sys.executable, f"{given.examples}/tickets.py"],

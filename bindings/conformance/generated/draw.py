@@ -6,7 +6,7 @@ rarely share a trial, because any generated key or deferred trigger ends one.
 
 import random
 from collections.abc import Sequence
-from typing import TypeVar, get_args
+from typing import get_args
 
 from .case import (
     SLOTS,
@@ -34,8 +34,6 @@ from .definitions import DEFINITIONS
 from .migrations import KINDS
 from .reading import WAYS
 from .validity import made_valid
-
-T = TypeVar("T")
 
 _EVERYDAY_ACTIONS: tuple[Action, ...] = "insert", "insert", "read", "read", "get_or_create", "add", "set"
 _LONGER_THAN_A_TRIAL_WAITS = 4.5
@@ -177,11 +175,11 @@ class _Drawing:
             blocks_readers=self._chance(0.5),
         )
 
-    def _trait(self, choices: Sequence[T], rate: float) -> T:
+    def _trait[T](self, choices: Sequence[T], rate: float) -> T:
         """Returns the first choice, which is the plain one, or at this rate any other."""
         return self._random.choice(choices[1:]) if self._chance(rate) else choices[0]
 
-    def _one_of(self, *choices: T) -> T:
+    def _one_of[T](self, *choices: T) -> T:
         return self._random.choice(choices)
 
     def _chance(self, rate: float) -> bool:

@@ -29,7 +29,7 @@ class Event:
         return json.dumps(asdict(self)).encode()
 
     @staticmethod
-    def decode(data: bytes) -> "Event":
+    def decode(data: bytes) -> Event:
         return Event(**json.loads(data))
 
 

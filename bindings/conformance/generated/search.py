@@ -6,7 +6,7 @@ which `apply` ran, so a correct history rarely makes it go back.
 
 import math
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 
 from .case import Call, Case, Read
 from .events import conclude
@@ -140,7 +140,7 @@ class _Search:
         event = conclude(self._case, observation.number, observation.call, observation.outcome.readings)
         assert event is not None
         with self._database.undoing():
-            expected = self._database.apply(Entry(0, datetime.now(timezone.utc), event))
+            expected = self._database.apply(Entry(0, datetime.now(UTC), event))
         error = observation.outcome.error
         if type(expected) is type(error):
             return None

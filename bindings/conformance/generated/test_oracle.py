@@ -3,7 +3,7 @@
 import sqlite3
 from collections.abc import Callable
 from dataclasses import replace
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -37,7 +37,7 @@ def row_of(number: int, key: str = "a") -> Row:
 
 
 def entry_of(number: int) -> Entry:
-    return Entry(0, datetime.now(timezone.utc), Event(number, operation=0, partition=number, slot=0, amount=1 + number))
+    return Entry(0, datetime.now(UTC), Event(number, operation=0, partition=number, slot=0, amount=1 + number))
 
 
 @pytest.fixture

@@ -45,7 +45,7 @@ class Scenario:
         """Makes a name that no recent scenario has used, so that no driver has a prepared statement for it."""
         return next(self.deployment.suffixes)
 
-    def sibling(self) -> "Scenario":
+    def sibling(self) -> Scenario:
         """Another partition of the same log. Create switches on this scenario, which turns them off in the end."""
         return Scenario(self.deployment, self._folder)
 
@@ -109,7 +109,7 @@ class Scenario:
             consumer.await_pending(count)
         gate.turn_off()
 
-    def mount(self, instance: int = 0, siblings: Sequence["Scenario"] = ()) -> Consumer:
+    def mount(self, instance: int = 0, siblings: Sequence[Scenario] = ()) -> Consumer:
         """Has an instance consume the partition. What was appended before reaches it as one batch."""
         consumer = self.deployment.instance(instance)
         consumer.ask("mount", *(scenario.partition for scenario in (self, *siblings)))

@@ -41,7 +41,7 @@ class Server(Daemon, abc.ABC):
         """The URL for an application, through a proxy on this port."""
 
     @abc.abstractmethod
-    def start_standby(self) -> "Server":
+    def start_standby(self) -> Server:
         """Starts a read-only standby that has all commits so far, and receives no more."""
 
     @abc.abstractmethod

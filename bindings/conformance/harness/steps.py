@@ -24,11 +24,11 @@ class Step:
     on_error: str = "raise"
     switch: str = ""
 
-    def swallowed(self) -> "Step":
+    def swallowed(self) -> Step:
         """The application catches the step's error and continues."""
         return replace(self, on_error="swallow")
 
-    def only_while(self, switch: Switch) -> "Step":
+    def only_while(self, switch: Switch) -> Step:
         """The step is skipped once the switch is off, as if a bug had been fixed."""
         return replace(self, switch=str(switch.path))
 

@@ -91,7 +91,7 @@ def mount_writers(scenario: Scenario, kinds: tuple[str, str]) -> list[Writer]:
         first, *others = (partition for partition, its in zip(partitions, numbers, strict=True) if its == number)
         first.mount(number, others).ask("flush")
     consumers = map(scenario.deployment.instance, numbers)
-    return list(map(Writer, partitions, kinds, consumers))
+    return list(map(Writer, partitions, kinds, consumers, strict=True))
 
 
 def race(scenario: Scenario, program: Program, kinds: tuple[str, str], *, is_first_stuck: bool = False) -> None:

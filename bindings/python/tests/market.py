@@ -61,7 +61,7 @@ class Purchase(NamedTuple):
     buyer: str
 
     @classmethod
-    def drawn(cls, order: str) -> "Purchase":
+    def drawn(cls, order: str) -> Purchase:
         """Every process draws the same purchase for an order."""
         draws = random.Random(order)
         return cls(order, draws.choice(list(STOCK)), draws.choice(["ada", "bo", "cy"]))
@@ -113,7 +113,7 @@ def outcome_of(market: Market, order: str) -> str:
         except ValueError as error:
             assert isinstance(error.__cause__, Overdraft)
             return "refused money"
-        except (waltz.InDoubt, waltz.Unavailable):
+        except waltz.InDoubt, waltz.Unavailable:
             continue
 
 

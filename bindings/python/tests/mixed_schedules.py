@@ -32,13 +32,13 @@ class Deployment:
         self._address = stack.enter_context(Node(program, data)).address
         self.client = stack.enter_context(waltz.connect(self._address))
 
-    def _spawn(self, command: list[str], variables: dict[str, str]) -> "subprocess.Popen[bytes]":
+    def _spawn(self, command: list[str], variables: dict[str, str]) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(command, env=os.environ | variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._stack.enter_context(process)
         self._stack.callback(process.kill)
         return process
 
-    def start(self, *, is_old: bool) -> "subprocess.Popen[bytes]":
+    def start(self, *, is_old: bool) -> subprocess.Popen[bytes]:
         variables = {"PYTHONPATH": self._previous} if is_old else {}
         process = self._spawn([sys.executable, "-c", SERVICE, self._address], variables)
         assert process.stdout is not None

@@ -8,7 +8,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from itertools import islice
 from pathlib import Path
 
@@ -34,7 +34,7 @@ def test_partitions_and_locks_are_those_of_the_other_languages():
 
 def test_a_transaction_comes_back_with_all_its_parts(client):
     user, limit = Lock("user", "ada"), Lock("limit", b"\xff")
-    began = datetime.now(timezone.utc)
+    began = datetime.now(UTC)
     client.append(1, bytearray(b"first"))
     locks = {"write_locks": [ACCOUNT], "read_locks": {limit}, "append_locks": (lock for lock in [user])}
     assert client.append(1, "zwölf", event="paid", header=2**32 - 1, labels={"a": "b"}, at=0, **locks) == 1

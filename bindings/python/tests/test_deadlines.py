@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import sys
 import threading
 import time
 from concurrent.futures import Future
@@ -33,7 +32,7 @@ def test_a_coroutine_is_cancelled_at_its_deadline(cluster, swallowed):
     async def submit(client):
         with pytest.raises(waltz.TimedOut):
             await client.submit(0, decide, timeout=0.2)
-        assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+        assert asyncio.current_task().cancelling() == 0
         return await client.append(0, "first")
 
     async def main():

@@ -5,7 +5,7 @@ import enum
 import math
 import random
 import struct
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
@@ -29,7 +29,7 @@ def draw_float(dice):
 
 
 def draw_time(dice):
-    zone = dice.choice([None, timezone.utc, timezone(timedelta(minutes=dice.randrange(-720, 720)))])
+    zone = dice.choice([None, UTC, timezone(timedelta(minutes=dice.randrange(-720, 720)))])
     micros = dice.choice([0, 120_000, dice.randrange(10**6)])
     return datetime(dice.randrange(2, 9999), 1, 5, dice.randrange(24), 0, 59, micros, zone)
 
@@ -160,7 +160,7 @@ def test_an_untyped_change_comes_back_exactly_or_is_refused():
         change = draw_untyped(random.Random(seed), 3)
         try:
             data, back = UNTYPED.encode(change)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             refusals += 1
             continue
         assert spelled(back) == spelled(UNTYPED.decode(data, True)) == spelled(change), f"seed {seed}"

@@ -8,7 +8,7 @@ import threading
 import uuid
 from collections import UserDict, defaultdict, deque
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from enum import IntEnum
 from typing import Any, ClassVar
@@ -201,7 +201,7 @@ class Stock(UserDict[str, int]):
 
 LAMBDA_ELSEWHERE: dict[str, int] = defaultdict(lambda: 0)
 IN_BERLIN = datetime(2027, 1, 1, tzinfo=ZoneInfo("Europe/Berlin"))
-IN_UTC = datetime(2027, 1, 1, tzinfo=timezone.utc)
+IN_UTC = datetime(2027, 1, 1, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
@@ -363,7 +363,7 @@ class DrawsIds(Account):
 
 
 class CopiesShallowly(Show):
-    def __deepcopy__(self, memo: object) -> "CopiesShallowly":
+    def __deepcopy__(self, memo: object) -> CopiesShallowly:
         return copy.copy(self)
 
     def apply(self, change: Any) -> None:
@@ -371,7 +371,7 @@ class CopiesShallowly(Show):
 
 
 class LosesAField(Account):
-    def __deepcopy__(self, memo: object) -> "LosesAField":
+    def __deepcopy__(self, memo: object) -> LosesAField:
         return LosesAField()
 
 
@@ -449,7 +449,7 @@ def test_the_checks_pass_sharing_that_no_change_notices(cluster) -> None:
         def __init__(self) -> None:
             self.changes: list[Any] = []
 
-        def __deepcopy__(self, memo: object) -> "Log":
+        def __deepcopy__(self, memo: object) -> Log:
             return copy.copy(self)
 
         def apply(self, change: Any) -> None:
@@ -493,7 +493,7 @@ def test_the_checks_take_longer_steps_through_a_long_history(cluster) -> None:
     copies = itertools.count()
 
     class DrawsAnIdAtTheEnd(Account):
-        def __deepcopy__(self, memo: object) -> "DrawsAnIdAtTheEnd":
+        def __deepcopy__(self, memo: object) -> DrawsAnIdAtTheEnd:
             next(copies)
             return copy.copy(self)
 

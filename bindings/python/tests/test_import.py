@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 import uuid
-from datetime import date, datetime, timezone
+from datetime import UTC, date, datetime
 
 import pytest
 
@@ -18,7 +18,7 @@ import waltz
 import waltz.testing
 from waltz_testkit.nodes import addresses_of, three_nodes
 
-FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=timezone.utc)
+FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=UTC)
 
 
 def rows(keys):

@@ -43,7 +43,7 @@ def test_wrong_locks_conditions_and_data_append_nothing(client, arguments, kind)
     assert client.append(0, "right") == 0
 
 
-ITERATORS = [lambda: (lock for lock in [ACCOUNT]), lambda: map(Lock, ["account"], [7])]
+ITERATORS = [lambda: (lock for lock in [ACCOUNT]), lambda: map(Lock, ["account"], [7], strict=True)]
 
 
 @pytest.mark.parametrize("iterator", ITERATORS, ids=["generator", "map"])
@@ -74,7 +74,7 @@ def test_a_checked_lock_is_refused_without_a_mark(client, kind):
 
 
 def test_a_new_iterator_may_be_empty(client):
-    assert client.append(0, "x", write_locks=(lock for lock in []), read_locks=map(Lock, [], [])) == 0
+    assert client.append(0, "x", write_locks=(lock for lock in []), read_locks=map(Lock, [], [], strict=True)) == 0
 
 
 def test_a_decision_keeps_its_locks_when_it_changes_their_lists(client):

@@ -45,7 +45,7 @@ class TicketHashedBySeat(PlainTicket):
 class Sharing(waltz.Entity):
     kind = "show"
 
-    def __deepcopy__(self, memo: object) -> "Sharing":
+    def __deepcopy__(self, memo: object) -> Sharing:
         return copy.copy(self)
 
 

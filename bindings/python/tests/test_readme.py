@@ -11,4 +11,4 @@ def test_the_readme_program_sells_the_seat_once(node, run_program):
     [source] = re.findall(r"```python\n(.*?)```", README.read_text(encoding="utf-8"), re.DOTALL)
     assert ADDRESS in source, "the program can't be redirected to the test's node"
     outputs = [run_program(source.replace(ADDRESS, node))[0] for _ in range(2)]
-    assert outputs == ["sold as transaction 0\n", "already sold to Ada\n"]
+    assert outputs == ["sold to Ada\n", "already sold to Ada\n"]

@@ -5,7 +5,7 @@ import contextlib
 import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from zoneinfo import ZoneInfo
 
 import pytest
@@ -33,7 +33,7 @@ def times_of(client, event):
 
 def deadlines(client, worker, after=waltz.NOTHING):
     found = client.history(0, waltz.Match(["waltz-timer"], [waltz.Lock("waltz-worker", worker)]), after=after)
-    return [datetime.fromtimestamp(int(one.labels["at"]) / 1e6, timezone.utc) for one in found.transactions]
+    return [datetime.fromtimestamp(int(one.labels["at"]) / 1e6, UTC) for one in found.transactions]
 
 
 def test_instances_start_one_chain_and_make_up_for_an_outage_without_drift(cluster, client, until):
@@ -74,7 +74,7 @@ def test_a_chain_starts_once_in_a_trimmed_log(node, waltz_program):
         command = [waltz_program, "admin", "partition", "trim", "--partition=0", f"--to={to}", "--yes"]
         subprocess.run([*command, f"--server={node}"], check=True, capture_output=True)
 
-    timer, later = waltz.Timer("hourly", "next"), datetime(2500, 1, 1, tzinfo=timezone.utc)
+    timer, later = waltz.Timer("hourly", "next"), datetime(2500, 1, 1, tzinfo=UTC)
     with waltz.connect(node) as client:
         trim(client.append(0, "old"))
         pending = client.append_group(0, [timer.at(later)])
@@ -99,7 +99,7 @@ def next_hour(time):
 def test_a_new_schedule_begins_at_the_time_of_the_cluster(cluster, client, hourly):
     cluster.advance_clock(7 * 86400)
     client.recur("report", hourly)
-    assert deadlines(client, "report")[0] > datetime.now(timezone.utc) + timedelta(days=6)
+    assert deadlines(client, "report")[0] > datetime.now(UTC) + timedelta(days=6)
 
 
 @pytest.mark.parametrize("hourly", [HOUR, "@hourly", next_hour])
@@ -122,8 +122,8 @@ def declare_fee(client, charge_fee):
     [(3, ["03-28T01:00", "03-29T00:30"]), (10, ["10-31T00:30", "11-01T01:30"])],
 )
 def test_a_new_worker_gets_one_run_a_night_when_the_clocks_change(cluster, client, month, expected):
-    noon = datetime(2100, month, 24 if month == 3 else 27, 12, tzinfo=timezone.utc)
-    cluster.advance_clock((noon - datetime.now(timezone.utc)).total_seconds())
+    noon = datetime(2100, month, 24 if month == 3 else 27, 12, tzinfo=UTC)
+    cluster.advance_clock((noon - datetime.now(UTC)).total_seconds())
     client.recur("nightly", "30 2 * * *", zone=ZoneInfo("Europe/Berlin"))
     cluster.advance_clock(3 * 86400)
     client.wait_for_jobs()

@@ -1,7 +1,7 @@
 """Tests `waltz.testing`."""
 
 import re
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -11,7 +11,7 @@ from waltz.testing import appended, decision, job, transaction
 
 
 def test_a_transaction_can_be_constructed():
-    lock, time = waltz.Lock("account", 7), datetime(2024, 2, 29, tzinfo=timezone.utc)
+    lock, time = waltz.Lock("account", 7), datetime(2024, 2, 29, tzinfo=UTC)
     made = transaction(
         "25", partition=2, id=9, event="paid", header=1, labels={"a": "b"}, write_locks=[lock], time=time
     )

@@ -5,15 +5,18 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 import pydantic
 import pytest
 
 import waltz
 from waltz.testing import TestCluster
+
+if TYPE_CHECKING:
+    from fractions import Fraction
 
 APPLIED: Counter[str] = Counter()
 LONG = "x" * 300_000
@@ -65,7 +68,7 @@ class ModelOrder(waltz.Entity[Placed | Paid], pydantic.BaseModel):
         Order.apply(self, change)
 
 
-NOW = datetime(2027, 1, 5, 10, tzinfo=timezone.utc)
+NOW = datetime(2027, 1, 5, 10, tzinfo=UTC)
 
 
 def book(order: Order) -> tuple[list[Placed], bool]:
@@ -179,6 +182,26 @@ def test_a_nested_class_with_a_shared_mutable_value_is_refused(client):
 
         def apply(self, change):
             pass
+
+    with pytest.raises(TypeError, match=r"would share `Line\.notes`"):
+        client.entities(Cart, 1)
+
+
+def test_a_shared_value_is_found_behind_an_alias_and_beside_an_annotation_that_is_only_for_type_checkers(client):
+    @dataclass
+    class Cart(waltz.Entity[Paid]):
+        kind = "cart"
+        share: Fraction | None = None
+        lines: Lines = field(default_factory=list)
+
+        def apply(self, change):
+            pass
+
+    type Lines = list[Line | Fraction | Lines]
+
+    @dataclass
+    class Line:
+        notes = []  # noqa: RUF012
 
     with pytest.raises(TypeError, match=r"would share `Line\.notes`"):
         client.entities(Cart, 1)

@@ -5,7 +5,7 @@ import re
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, Generic, Literal, TypeVar
@@ -204,7 +204,7 @@ def test_types_that_only_pydantic_can_spell_keep_the_shared_spelling_of_the_othe
         wait: timedelta
         at: datetime
 
-    rare = Rare({ID: Decimal("1E-8")}, timedelta(seconds=1), datetime(2027, 1, 5, 0, 0, 0, 120_000, timezone.utc))
+    rare = Rare({ID: Decimal("1E-8")}, timedelta(seconds=1), datetime(2027, 1, 5, 0, 0, 0, 120_000, UTC))
     text = f'{{"Rare":{{"by_id":{{"{ID}":"0.00000001"}},"wait":"PT1S","at":"2027-01-05T00:00:00.120Z"}}}}'
     assert codec_for(Rare).encode(rare) == (text.encode(), rare)
 
@@ -271,6 +271,34 @@ def test_the_changes_may_be_declared_through_a_generic_base():
 
     assert codec_of(Refund).decode(b'"Cancelled"', True) == Cancelled()
     assert codec_of(Refund).decode(b'{"Paid":{"amount":"5","note":null}}', True) == Paid(Decimal(5))
+
+
+def test_the_changes_may_be_declared_with_type_parameters_their_defaults_and_aliases():
+    type Change = Paid | Cancelled
+
+    class Base[Meta, C = Shipped](waltz.Entity[C]):
+        pass
+
+    class Payment(Base[str, Change]):
+        pass
+
+    class Shipment(Base[str]):
+        pass
+
+    assert (codec_of(Payment).classes, codec_of(Shipment).classes) == ((Paid, Cancelled), (Shipped,))
+
+
+def test_a_frozendict_gets_the_checks_of_a_dict():
+    @dataclass
+    class Priced:
+        prices: frozendict[str, Decimal]
+
+    codec = codec_for(Priced)
+    priced = codec.decode(b'{"Priced":{"prices":{"a":1234567890123456.780}}}', True)
+    assert codec.encode(priced)[0] == b'{"Priced":{"prices":{"a":"1234567890123456.780"}}}'
+    with pytest.raises(ValueError, match="`seats` has a key"):
+        UNTYPED.encode(frozendict(seats=frozendict({12: "ada"})))
+    assert reflection.difference(frozendict(a=1, b=2), frozendict(b=2, a=1)).detail == "has its keys in another order"
 
 
 def test_the_comparison_by_fields_sees_what_a_class_hides():

@@ -4,7 +4,7 @@ import json
 import math
 import queue
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from uuid import UUID
 
 import pytest
@@ -225,7 +225,7 @@ def test_timers_and_messages_name_their_worker():
 def test_the_drafts_of_timers_and_messages_show_the_stored_format(key):
     timer, labels = waltz.Timer("w", key), {"worker": "w", "key": str(key)}
     locks = of_worker, of_timer = waltz.Lock("waltz-worker", "w"), waltz.Lock("waltz-timer", f"w/{key}")
-    for label, draft in ("after", timer.after(2, "x")), ("at", timer.at(datetime.fromtimestamp(2, timezone.utc), "x")):
+    for label, draft in ("after", timer.after(2, "x")), ("at", timer.at(datetime.fromtimestamp(2, UTC), "x")):
         assert draft == waltz.Draft("x", event="waltz-timer", labels={**labels, label: "2000000"}, append_locks=locks)
     assert timer.cancel() == waltz.Draft(
         b"", event="waltz-timer-cancelled", labels={"key": str(key)}, write_locks=[of_timer], append_locks=[of_worker]

@@ -1,9 +1,7 @@
 """What mypy accepts and refuses in decisions on entities. It reports each `type: ignore` that is not needed."""
 
 from dataclasses import dataclass
-from typing import Any
-
-from typing_extensions import assert_type
+from typing import Any, assert_type
 
 import waltz
 

@@ -42,7 +42,7 @@ def keep_released_modules(public: Iterable[object]) -> None:
         sys.modules[released] = sys.modules[current]
     for item in public:
         if (inspect.isclass(item) or inspect.isfunction(item)) and item.__module__ in _RELEASED_MODULE_NAMES:
-            # From Python 3.13 on, `inspect.getsource` needs this attribute, which the assignment below deletes.
+            # `inspect.getsource` needs this attribute, which the assignment below deletes.
             first_line = vars(item).get("__firstlineno__")
             item.__module__ = _RELEASED_MODULE_NAMES[item.__module__]
             if first_line is not None:

@@ -3,16 +3,13 @@
 from collections import OrderedDict
 from collections.abc import Iterator
 from types import GeneratorType
-from typing import TypeVar
-
-T = TypeVar("T")
 
 # A generator tells whether it has finished. Iterators such as `map` do not, so the latest ones are remembered.
 _REMEMBERED = 1024
 _consumed: OrderedDict[int, object] = OrderedDict()
 
 
-def consume(iterator: Iterator[T]) -> tuple[T, ...]:
+def consume[T](iterator: Iterator[T]) -> tuple[T, ...]:
     """Returns the items of an iterator. Raises `ValueError` if it was exhausted before."""
     if isinstance(iterator, GeneratorType):
         if iterator.gi_frame is None:

@@ -1,8 +1,6 @@
 from collections.abc import Callable
 from datetime import datetime
-from typing import Any, Generic, Literal, TypeVar, final
-
-_T = TypeVar("_T")
+from typing import Any, Literal, final
 
 @final
 class Object:
@@ -25,9 +23,9 @@ class Appends:
     def wait(self, seconds: float) -> None: ...
 
 @final
-class ProcessLocal(Generic[_T]):
-    def __new__(cls, value: _T) -> ProcessLocal[_T]: ...
-    def get(self) -> _T: ...
+class ProcessLocal[T]:
+    def __new__(cls, value: T) -> ProcessLocal[T]: ...
+    def get(self) -> T: ...
 
 @final
 class Wakeups:

@@ -2,21 +2,20 @@
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import MAXYEAR, MINYEAR, datetime, timedelta, timezone
-from typing import Final, NamedTuple, TypeAlias, TypeVar
+from datetime import MAXYEAR, MINYEAR, UTC, datetime, timedelta
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from ._native import Transaction, library
 
-Data: TypeAlias = bytes | bytearray | memoryview | str
+type Data = bytes | bytearray | memoryview | str
 """The payload of a transaction. A `str` is stored as UTF-8."""
 
 NOTHING: Final = -1
 """The mark before a partition's first transaction. Any other mark is the id of the last included transaction."""
 
-_Mark = TypeVar("_Mark", bound=int | None)
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 
 
@@ -54,7 +53,7 @@ class Match(NamedTuple):
     locks: Sequence[Lock] = ()
 
 
-Query: TypeAlias = Match | Sequence[Match]
+type Query = Match | Sequence[Match]
 
 
 class Position(NamedTuple):
@@ -64,7 +63,7 @@ class Position(NamedTuple):
     log: str | None = None
 
 
-Start: TypeAlias = int | Position | Mapping[int, int | Position] | datetime | _End
+type Start = int | Position | Mapping[int, int | Position] | datetime | _End
 
 
 class History(NamedTuple):
@@ -108,7 +107,7 @@ def position_of(place: int | Position) -> Position:
     return position
 
 
-def checked_mark(mark: _Mark) -> _Mark:
+def checked_mark[M: int | None](mark: M) -> M:
     """Refuses a `bool`, which Python counts as 0 or 1: as a mark, it would skip transactions or hide a conflict."""
     if mark is True or mark is False:
         raise TypeError(f"a mark is a transaction id or -1, not {mark}")
@@ -130,7 +129,7 @@ def time_of(microseconds: int) -> datetime:
 def since_1970(time: datetime) -> int:
     if time.utcoffset() is None:
         # Python can't convert local times at the ends of its range, such as `datetime.min`.
-        time = time.astimezone() if MINYEAR < time.year < MAXYEAR else time.replace(tzinfo=timezone.utc)
+        time = time.astimezone() if MINYEAR < time.year < MAXYEAR else time.replace(tzinfo=UTC)
     return (time - _EPOCH) // _MICROSECOND
 
 

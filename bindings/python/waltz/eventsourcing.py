@@ -94,7 +94,7 @@ class WaltzRecorder(DCBRecorder):
                 if (retries_left := retries_left - 1) < 0:
                     raise
 
-    def subscribe(self, query: DCBQuery | None = None, *, after: int | None = None) -> DCBSubscription["WaltzRecorder"]:
+    def subscribe(self, query: DCBQuery | None = None, *, after: int | None = None) -> DCBSubscription[WaltzRecorder]:
         with _translated_errors():
             return _Subscription(self, query, after)
 

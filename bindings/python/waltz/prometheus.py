@@ -4,7 +4,7 @@ prometheus_client.REGISTRY.register(waltz.prometheus.Collector(client))
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from prometheus_client import Metric, registry
 
@@ -13,7 +13,7 @@ from ._clients.blocking import Client
 
 __all__ = ["Collector"]
 
-_Source: TypeAlias = Client | AsyncClient | Callable[[], Client | AsyncClient | None]
+type _Source = Client | AsyncClient | Callable[[], Client | AsyncClient | None]
 
 
 class Collector(registry.Collector):

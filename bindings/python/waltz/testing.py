@@ -1,10 +1,10 @@
 """Tools for testing applications: an in-process cluster, checks, a key store, and transactions, decisions and jobs."""
 
 from collections.abc import Iterable, Mapping
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from typing import Any, cast
 
-from ._clients.entities import E
+from ._clients.entity import Entity
 from ._clients.entity_type import EntityType
 from ._clients.in_process import InProcessCluster
 from ._errors import message_of
@@ -35,7 +35,7 @@ def transaction(
     By default it was computed at the mark `id - 1`, and committed now.
     """
     constructed: Transaction = library.ask(
-        "transaction", partition, id, since_1970(time or datetime.now(timezone.utc)), computed_at,
+        "transaction", partition, id, since_1970(time or datetime.now(UTC)), computed_at,
         data, header, event, labels.items() if labels else None, write_locks, read_locks, append_locks,
     )[0]  # fmt: skip
     return constructed
@@ -172,14 +172,14 @@ class TestCluster(InProcessCluster):
         if not self._native.inherited:
             self._native.ask("close")
 
-    def __enter__(self) -> "TestCluster":
+    def __enter__(self) -> TestCluster:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
 
-def replay_recorded(type: type[E], recording: str) -> dict[str, E]:
+def replay_recorded[E: Entity](type: type[E], recording: str) -> dict[str, E]:
     """Decodes and applies recorded changes without a cluster, and returns the states by key.
 
     `recording` is the output of `waltz feed --all --data --json`. Raises `ValueError` if it has no change of the type,

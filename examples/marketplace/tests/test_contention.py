@@ -38,7 +38,7 @@ class TypeScript:
         self._site = site
         self._process = self._start()
 
-    def _start(self) -> "subprocess.Popen[str]":
+    def _start(self) -> subprocess.Popen[str]:
         urls = [f"http://{node.http}" for node in random.sample(self._site.nodes, len(self._site.nodes))]
         return subprocess.Popen(["node", PROGRAM, *urls], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

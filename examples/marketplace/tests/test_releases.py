@@ -62,7 +62,7 @@ class Load:
         self._threads = ThreadPoolExecutor(SHOPPERS)
         self._shoppers: list[Future[None]] = []
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self._shoppers = [self._threads.submit(self._shop) for _ in range(SHOPPERS)]
         return self
 

@@ -38,13 +38,13 @@ class Request(NamedTuple):
     query_ms: int = 0
 
     @classmethod
-    def random(cls, payers: int, query_ms: int = 0, accounts: int = ACCOUNTS) -> "Request":
+    def random(cls, payers: int, query_ms: int = 0, accounts: int = ACCOUNTS) -> Request:
         payer = random.randrange(payers)
         # The outbox locks the payer first, so a higher payee avoids deadlocks.
         return cls(payer, random.randrange(payer + 1, accounts + 1), query_ms)
 
     @classmethod
-    def decode(cls, data: bytes) -> "Request":
+    def decode(cls, data: bytes) -> Request:
         return cls(*map(int, data.split()))
 
     def encode(self) -> str:

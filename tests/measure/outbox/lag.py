@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from machine import connect
 
@@ -19,15 +19,13 @@ INTERVAL_SECONDS = 0.01
 CATCH_UP_SECONDS = 120
 NEXT_ID = "SELECT coalesce(max(next_id), 0) FROM waltz_marks WHERE partition_id = 0"
 
-T = TypeVar("T")
-
 
 class _Sample(NamedTuple):
     next_id: int
     time: float
 
 
-def with_lags(client: waltz.Client, port: int, database: str, work: Callable[[], T]) -> tuple[T, list[float]]:
+def with_lags[T](client: waltz.Client, port: int, database: str, work: Callable[[], T]) -> tuple[T, list[float]]:
     """Runs `work`, and waits for the read model. Also returns the lag of each new record, in seconds and sorted."""
     start = client.end_of(0)
     has_ended = threading.Event()

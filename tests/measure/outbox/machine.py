@@ -26,12 +26,12 @@ def connect(port: int, database: str, **options: Any) -> psycopg.Connection[Any]
 class Postgres(waltz_testkit.postgres.Postgres):
     """A server that syncs and listens on TCP, as in production. With a `primary`, it is a streaming standby."""
 
-    def __init__(self, primary: "Postgres | None" = None) -> None:
+    def __init__(self, primary: Postgres | None = None) -> None:
         super().__init__(
             user="postgres", has_tcp=True, is_durable=True, max_connections=250, primary=primary, follows_primary=True
         )
 
-    def __enter__(self) -> "Postgres":
+    def __enter__(self) -> Postgres:
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -39,7 +39,7 @@ class Postgres(waltz_testkit.postgres.Postgres):
 
     @classmethod
     @contextlib.contextmanager
-    def with_quorum(cls) -> Iterator["Postgres"]:
+    def with_quorum(cls) -> Iterator[Postgres]:
         """Yields a primary whose commits wait until one of two standbys has them on disk."""
         with cls() as primary:
             primary._administer("ALTER SYSTEM SET synchronous_standby_names = 'ANY 1 (*)'", "SELECT pg_reload_conf()")

@@ -21,7 +21,7 @@ _LIFETIME_SECONDS = 300
 class Browser:
     """A browser with one page."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]") -> None:
+    def __init__(self, process: subprocess.Popen[bytes]) -> None:
         assert process.stdin is not None and process.stdout is not None
         self._input = process.stdin
         self._output = process.stdout

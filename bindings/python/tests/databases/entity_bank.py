@@ -63,7 +63,7 @@ def keep_transferring(accounts: waltz.Entities[Account]) -> None:
     while True:
         try:
             transfer(accounts)
-        except (waltz.InDoubt, waltz.Unavailable):
+        except waltz.InDoubt, waltz.Unavailable:
             continue
         except Exception:
             traceback.print_exc()

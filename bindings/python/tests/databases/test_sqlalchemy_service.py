@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import threading
 from datetime import timedelta
+from typing import TYPE_CHECKING
 
 import psycopg
 import pytest
@@ -15,6 +16,9 @@ import waltz
 from waltz.sqlalchemy import AsyncDatabase, AsyncService, Database, Service
 
 from .layers import UNTRIED
+
+if TYPE_CHECKING:
+    from sqlalchemy.orm import Session
 
 OPTIONS = UNTRIED | {"owned_tables": ["rows"]}
 INSERT = text("INSERT INTO rows VALUES (:event, :data)")
@@ -183,6 +187,14 @@ def test_wrong_arguments_are_refused(tmp_path):
         AsyncService(database)
     with pytest.raises(TypeError, match=r"has to take \(job, session\)"):
         Service(database).worker("book")(lambda job: None)
+
+
+def test_a_handler_may_be_annotated_with_a_name_that_is_imported_only_for_type_checkers(tmp_path):
+    def book(job: waltz.Job, session: Session) -> None:
+        pass
+
+    service = Service(Database(create_engine(f"sqlite:///{tmp_path}/rows"), print, **OPTIONS))
+    assert service.worker("book")(book) is book
 
 
 def test_a_program_without_a_lifespan_uses_with(tmp_path, cluster):

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import contextvars
 import sqlite3
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -430,7 +429,6 @@ def test_a_promise_of_independent_partitions_is_not_read_from_a_text(sqlite):
         waltz.Database(sqlite.connect, insert, trials="test", independent_partitions="false", events=["*"])
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="`blobopen` is new in Python 3.11")
 def test_a_decision_reads_a_blob_of_sqlite_and_is_refused_a_backup(sqlite, cluster):
     sqlite.execute("CREATE TABLE files (data BLOB)")
     sqlite.execute("INSERT INTO files VALUES (x'0102')")

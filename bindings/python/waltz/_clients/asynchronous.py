@@ -2,10 +2,9 @@
 
 import asyncio
 import inspect
-import sys
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import Any, Unpack, overload
 
 from .._errors import ApplicationFailed, WaltzError
 from .._execution.callbacks import Callbacks, in_callback, logger
@@ -32,16 +31,12 @@ from .._values import (
     position_of,
 )
 from .connection import Reading, Server, positions_of
-from .entities import AsyncEntities, E
+from .entities import AsyncEntities
+from .entity import Entity
 from .entity_decisions import AsyncEntityDecisions
 from .imports import ImportProgress, OnProgress, Row, import_options, run_import_async
 from .recurring import AsyncScheduleWorker, Every, Schedule, Zone
 from .workers import AsyncWorker, Handler, WorkerOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-T = TypeVar("T")
 
 
 async def connect_async(
@@ -53,7 +48,7 @@ async def connect_async(
     close_timeout: float = 30,
     checks: Checks | bool | None = None,
     **settings: object,
-) -> "AsyncClient":
+) -> AsyncClient:
     """Like `connect`, but returns an `AsyncClient`, which can only be used in the running event loop."""
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, close_timeout, settings, loop, checks)
@@ -72,11 +67,11 @@ class AsyncFeed(Reading):
     Only one task may read a feed. Cancelling a read loses no transactions.
     """
 
-    def __init__(self, native: Object, client: "AsyncClient") -> None:
+    def __init__(self, native: Object, client: AsyncClient) -> None:
         super().__init__(native, client)
         self._calls = client._calls
 
-    def __aiter__(self) -> "AsyncFeed":
+    def __aiter__(self) -> AsyncFeed:
         return self
 
     async def __anext__(self) -> Transaction:
@@ -93,7 +88,7 @@ class AsyncFeed(Reading):
         await self._calls.ask(self._native, "ready")
         return self._receive(0)
 
-    async def __aenter__(self) -> "AsyncFeed":
+    async def __aenter__(self) -> AsyncFeed:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -111,7 +106,7 @@ class AsyncClient(AsyncEntityDecisions):
         return self._calls.ask(self._native, name, arguments)
 
     @overload
-    async def submit(
+    async def submit[T](
         self,
         partition: int,
         decide: Callable[[Decision], Awaitable[T]],
@@ -121,7 +116,7 @@ class AsyncClient(AsyncEntityDecisions):
     ) -> Decided[T]: ...
 
     @overload
-    async def submit(
+    async def submit[T](
         self,
         partition: int,
         decide: Callable[[Decision], T],
@@ -311,13 +306,13 @@ class AsyncClient(AsyncEntityDecisions):
         mark: int = await self._ask("end_of", partition)
         return mark
 
-    def entities(
+    def entities[E: Entity](
         self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> AsyncEntities[E]:
         """Returns a handle to the entities of one type. `Client.entities` describes the arguments."""
         return AsyncEntities(self, type, partitions, capacity, snapshots)
 
-    def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], AsyncWorker]:
+    def worker(self, name: str, **options: Unpack[WorkerOptions]) -> Callable[[Handler], AsyncWorker]:
         """Like `Client.worker`. The handler runs in this event loop, and is cancelled at its timeout."""
         return partial(AsyncWorker, self, name, options)
 
@@ -388,7 +383,7 @@ class AsyncClient(AsyncEntityDecisions):
         if not in_callback.get():
             await asyncio.to_thread(self._threads.join)
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, kind: object = None, error: BaseException | None = None, trace: object = None) -> None:
@@ -418,42 +413,23 @@ class AsyncClient(AsyncEntityDecisions):
         if not (self._closer.is_open() and self._calls.is_in_loop() and self.pending) or in_callback.get():
             return
         try:
-            await asyncio.wait_for(self.flush(), deadline.left())
-        except (asyncio.TimeoutError, WaltzError) as error:
+            async with asyncio.timeout(deadline.left()):
+                await self.flush()
+        except (TimeoutError, WaltzError) as error:
             if self.pending:
                 logger.error("closing with %d unfinished appends and decisions, after %r", self.pending, error)
 
 
 async def _until_deadline(deciding: Awaitable[Any], submission: Submission) -> Any:
-    """Awaits a decision in the current task, and cancels it at the deadline. Python 3.10 has no `asyncio.timeout`."""
+    """Awaits a decision in the current task, and cancels it at the deadline."""
     seconds = submission.seconds_left()
-    task = asyncio.current_task()
-    if seconds is None or task is None:
+    if seconds is None:
         return await resolved(deciding)
-    has_expired = False
-
-    def expire() -> None:
-        nonlocal has_expired
-        has_expired = True
-        submission.expire()
-        task.cancel()
-
-    earlier_cancellations = cancellations(task)
-    timer = task.get_loop().call_later(seconds, expire)
+    timeout = asyncio.timeout(seconds)
     try:
-        return await resolved(deciding)
-    except asyncio.CancelledError:
-        # Somebody else may have cancelled the task as well.
-        if not has_expired or cancellations(task) > earlier_cancellations + 1:
-            raise
-        return None
+        async with timeout:
+            return await resolved(deciding)
     finally:
-        timer.cancel()
-        if sys.version_info >= (3, 11) and has_expired:
-            task.uncancel()
-
-
-def cancellations(task: "asyncio.Task[Any]") -> int:
-    if sys.version_info >= (3, 11):
-        return task.cancelling()
-    return 0
+        # `Submission.finish` then raises `TimedOut`, even if the decision has swallowed its cancellation.
+        if timeout.expired():
+            submission.expire()

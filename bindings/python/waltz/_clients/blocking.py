@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import Unpack
 
 from .._errors import ApplicationFailed
 from .._execution.callbacks import Callbacks
@@ -30,16 +30,12 @@ from .._values import (
     position_of,
 )
 from .connection import Reading, Server, positions_of
-from .entities import E, Entities
+from .entities import Entities
+from .entity import Entity
 from .entity_decisions import EntityDecisions
 from .imports import ImportProgress, OnProgress, Row, import_options, run_import
 from .recurring import Every, Schedule, ScheduleWorker, Zone
 from .workers import Handler, Worker, WorkerOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-T = TypeVar("T")
 
 
 def connect(
@@ -51,7 +47,7 @@ def connect(
     close_timeout: float = 30,
     checks: Checks | bool | None = None,
     **settings: object,
-) -> "Client":
+) -> Client:
     """Connects to a cluster.
 
     `server` is one or more node addresses, or a `TestCluster`. Other settings, such as `log`, `partitions`, `tls_ca`
@@ -100,7 +96,7 @@ class Feed(Reading):
         except TimeoutError:
             return []
 
-    def __enter__(self) -> "Feed":
+    def __enter__(self) -> Feed:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -110,7 +106,7 @@ class Feed(Reading):
 class Client(EntityDecisions):
     """A blocking client, created by `connect`. Any number of threads may share it. Timeouts are in seconds."""
 
-    def submit(
+    def submit[T](
         self,
         partition: int,
         decide: Callable[[Decision], T],
@@ -133,7 +129,7 @@ class Client(EntityDecisions):
         """
         return self._submit(self._native, partition, decide, timeout, retries)
 
-    def _submit(
+    def _submit[T](
         self,
         target: Object,
         partition: int,
@@ -378,7 +374,7 @@ class Client(EntityDecisions):
         mark: int = self._native.ask("end_of", partition)
         return mark
 
-    def entities(
+    def entities[E: Entity](
         self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> Entities[E]:
         """Returns a handle to the entities of one type. Keep it, because it has their cache.
@@ -392,7 +388,7 @@ class Client(EntityDecisions):
         """
         return Entities(self, type, partitions, capacity, snapshots)
 
-    def worker(self, name: str, **options: "Unpack[WorkerOptions]") -> Callable[[Handler], Worker]:
+    def worker(self, name: str, **options: Unpack[WorkerOptions]) -> Callable[[Handler], Worker]:
         """Returns a decorator that starts a worker with the decorated function as its handler.
 
         All processes that use the same name share the jobs. The handler gets a `Job`, and runs at least once for each,
@@ -464,7 +460,7 @@ class Client(EntityDecisions):
             self._closer.close(timeout)
             self._threads.join()
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, kind: object = None, error: BaseException | None = None, traceback: object = None) -> None:

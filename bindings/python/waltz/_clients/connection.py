@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from itertools import chain, islice
-from typing import Any, TypeAlias
+from typing import Any
 
 from .._errors import Closed
 from .._execution.callbacks import Callbacks, CallbackThreads, DatabaseCallbacks, Worker, check_callbacks
@@ -26,7 +26,7 @@ from .entity_worker import EntityWorker
 from .health import Health, health_of
 from .in_process import InProcessCluster
 
-Server: TypeAlias = str | Iterable[str] | InProcessCluster | None
+type Server = str | Iterable[str] | InProcessCluster | None
 
 
 class Connection:
@@ -237,7 +237,7 @@ def positions_of(told: list[Any]) -> dict[int, Position]:
     return {partition: Position(mark, log) for partition, mark, log in told}
 
 
-_feeds: "weakref.WeakSet[Reading]" = weakref.WeakSet()
+_feeds: weakref.WeakSet[Reading] = weakref.WeakSet()
 
 
 def _empty_inherited_feeds() -> None:

@@ -1,8 +1,9 @@
 """Workers and schedules that an application declares at import, for its framework to start later."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from .._execution.decision import Decision
 from .._execution.jobs import Job
@@ -12,8 +13,7 @@ from .blocking import Client
 from .recurring import AsyncScheduleWorker, Every, Schedule, ScheduleWorker, Zone
 from .workers import Handler, WorkerOptions, _parse
 
-H = TypeVar("H", bound=Callable[..., object])
-AdaptDecision = Callable[[Callable[..., Any]], Callable[[Decision], Any]]
+type AdaptDecision = Callable[[Callable[..., Any]], Callable[[Decision], Any]]
 
 
 class _Worker(NamedTuple):
@@ -40,7 +40,7 @@ class Declarations:
         self._declared: dict[str, _Worker | Schedule] = {}
         self.are_running = False
 
-    def worker(self, name: str, snapshot: bool, options: WorkerOptions) -> Callable[[H], H]:
+    def worker[H: Callable[..., object]](self, name: str, snapshot: bool, options: WorkerOptions) -> Callable[[H], H]:
         """Checks now what would otherwise fail every job, and returns the decorator."""
         if not isinstance(name, str):
             raise TypeError('a worker needs a name: write `worker("name")`')
@@ -54,7 +54,8 @@ class Declarations:
             arguments = self._arguments[bool(snapshot)]
             try:
                 # A decorator may supply some of the arguments of the function that it wraps.
-                inspect.signature(handler, follow_wrapped=False).bind(*arguments)
+                # Its annotations may name types that are imported only for type checkers.
+                inspect.signature(handler, follow_wrapped=False, annotation_format=Format.FORWARDREF).bind(*arguments)
             except TypeError:
                 raise TypeError(f"the handler of worker {name!r} has to take ({', '.join(arguments)})") from None
             self._add(_Worker(name, handler, options, snapshot))

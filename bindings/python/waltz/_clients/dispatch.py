@@ -1,7 +1,7 @@
 """Chooses the function that runs for a job: the handler, `on_exhausted`, or none."""
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from .._errors import Unreadable
 from .._execution.jobs import Exhaustion, Job
@@ -10,8 +10,8 @@ from .._support.evolution import declaration_of
 if TYPE_CHECKING:
     from .entities import AsyncEntities, Entities
 
-EntitiesOption: TypeAlias = "Entities[Any] | AsyncEntities[Any] | Callable[[Any], Entities[Any] | AsyncEntities[Any]]"
-OnExhausted = Callable[[Job, Exhaustion], object]
+type EntitiesOption = Entities[Any] | AsyncEntities[Any] | Callable[[Any], Entities[Any] | AsyncEntities[Any]]
+type OnExhausted = Callable[[Job, Exhaustion], object]
 
 
 class Subscription:

@@ -1,12 +1,9 @@
 """Reads and changes entities, with the blocking and the asyncio client."""
 
-from __future__ import annotations
-
 import copy
 import weakref
 from collections.abc import Callable, Sequence
-from types import GenericAlias
-from typing import TYPE_CHECKING, Any, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from .._errors import Unreadable, WouldDeadlock
 from .._execution.draft import Repeated
@@ -16,30 +13,25 @@ from .._native import Transaction, library
 from .._support.changes import NotUnderstood, encode_all
 from .._values import Data, micros, partition_of
 from .connection import Connection
-from .entity import C, Entity
+from .entity import Entity
 from .entity_call import Call, Condition
 from .entity_type import EntityType
 from .entity_worker import EntityWorker
 
-E = TypeVar("E", bound=Entity)
-E_co = TypeVar("E_co", bound=Entity, covariant=True)
-T = TypeVar("T")
-H = TypeVar("H", bound="_Handle[Any]")
-
-_HandleOf: TypeAlias = "_Handle[Entity[C]]"
+type _HandleOf[C] = _Handle[Entity[C]]
 """As the type of `self`, it lets a type checker find the changes `C` that the handle's entity type declares."""
 
 
-class EntityRef(Generic[E_co, C]):
+class EntityRef[E: Entity, C = Any]:
     """Names one entity for `Client.decide`. A handle returns it for a key, as in `wallets["ada"]`."""
 
     __slots__ = ("_address", "_handle")
 
-    if not TYPE_CHECKING:
-        # `EntityRef[Wallet]` leaves out `C`, and `Generic` knows defaults only from Python 3.13 on.
-        __class_getitem__ = classmethod(GenericAlias)
+    if TYPE_CHECKING:
+        # This makes `C` invariant. Otherwise a type checker would widen it to fit any change that a decision returns.
+        def _invariant(self, change: C) -> C: ...
 
-    def __init__(self, handle: _Handle[E_co], key: str) -> None:
+    def __init__(self, handle: _Handle[E], key: str) -> None:
         if not isinstance(key, str):
             raise TypeError(f"the key of an entity has to be a string, not {type(key).__name__}")
         self._handle = handle
@@ -53,14 +45,14 @@ class EntityRef(Generic[E_co, C]):
         return f"<{self._handle._kind} entity {self.key!r}>"
 
 
-class _Handle(Generic[E_co]):
+class _Handle[E: Entity]:
     """Keeps a type open in the client's `EntityWorker`. Its cached states are freed when the handle is forgotten."""
 
     # Otherwise `in` and `for` would call `__getitem__` with numbers.
     __iter__ = None
 
     def __init__(
-        self, client: Connection, type: type[E_co], partitions: int, capacity: int | None, snapshots: int | None
+        self, client: Connection, type: type[E], partitions: int, capacity: int | None, snapshots: int | None
     ) -> None:
         entity_type = EntityType(type, snapshots)
         self._client = client
@@ -71,12 +63,12 @@ class _Handle(Generic[E_co]):
         self._worker = client._entity_worker.get()
         self._number = self._worker.open(entity_type, partitions, capacity)
         self._job: int | None = None
-        self._owner: _Handle[E_co] | None = None
+        self._owner: _Handle[E] | None = None
         weakref.finalize(self, self._worker.close, self._number).atexit = False
         if client._entity_checks is not None:
             client._entity_checks.append(self._check)
 
-    def __getitem__(self: _HandleOf[C], key: str) -> EntityRef[E_co, C]:
+    def __getitem__[C](self: _HandleOf[C], key: str) -> EntityRef[E, C]:
         """Names the entity with this key, for `Client.decide`. It reads nothing."""
         return EntityRef(self, key)  # type: ignore[arg-type]
 
@@ -84,7 +76,7 @@ class _Handle(Generic[E_co]):
         """Returns the partition that stores an entity's history."""
         return partition_of(self._type.home(key), self._partitions)
 
-    def within(self: H, job: Job) -> H:
+    def within(self, job: Job) -> Self:
         """Returns a handle whose decisions are committed together with a job's completion, exactly once.
 
         They return at once, and count only if the handler returns. If an entity changes before the commit, the job runs
@@ -98,7 +90,7 @@ class _Handle(Generic[E_co]):
         handle._owner = self
         return handle
 
-    def changes(self: _HandleOf[C], transaction: Transaction) -> list[tuple[str, C]]:
+    def changes[C](self: _HandleOf[C], transaction: Transaction) -> list[tuple[str, C]]:
         """Returns the changes that entities of this type take from a transaction, each with its entity's key.
 
         Raises `Unreadable` for a change that this program doesn't understand completely.
@@ -128,7 +120,7 @@ class _Handle(Generic[E_co]):
         if (failure := self._worker.native.ask("check", self._number, by_default)) is not None:
             raise AssertionError(failure)
 
-    def _refs(self, keys: Sequence[str]) -> list[EntityRef[E_co]]:
+    def _refs(self, keys: Sequence[str]) -> Sequence[EntityRef[E]]:
         if isinstance(keys, str):
             raise TypeError("`keys` has to be a list of keys, not one string")
         return [EntityRef(self, key) for key in keys]
@@ -140,13 +132,13 @@ class _Handle(Generic[E_co]):
         return entity._address
 
 
-class Entities(_Handle[E]):
+class Entities[E: Entity](_Handle[E]):
     """The entities of one type, created by `Client.entities`. Any number of threads may share it.
 
     A call whose `timeout` passes raises `TimedOut` if it has appended nothing, and otherwise `InDoubt`.
     """
 
-    def decide(
+    def decide[C, T](
         self: _HandleOf[C],
         key: str,
         decide: Callable[[E], tuple[Sequence[C], T]],
@@ -174,7 +166,7 @@ class Entities(_Handle[E]):
         result: T = run(self._client, (EntityRef(self, key),), call, request, fingerprint, timeout)
         return result
 
-    def decide_together(
+    def decide_together[C, T](
         self: _HandleOf[C],
         keys: Sequence[str],
         decide: Callable[..., tuple[Sequence[Sequence[C]], T]],
@@ -193,7 +185,7 @@ class Entities(_Handle[E]):
         result: T = run(self._client, self._refs(keys), call, request, fingerprint, timeout)
         return result
 
-    def decide_with(
+    def decide_with[C, T](
         self: _HandleOf[C],
         keys: str | Sequence[str],
         decide: Callable[..., tuple[Sequence[C] | Sequence[Sequence[C]], T]],
@@ -230,7 +222,7 @@ class Entities(_Handle[E]):
         state: E = call.result()
         return state
 
-    def repair(
+    def repair[C](
         self: _HandleOf[C], key: str, id: int, changes: Sequence[C], *, reason: str, timeout: float | None = None
     ) -> None:
         """Unblocks an entity that raises `Unreadable`: `changes` take the place of its changes in transaction `id`.
@@ -250,14 +242,14 @@ class Entities(_Handle[E]):
         self._worker.native.ask("wait_until_applied", *self._address(key), micros(timeout))
 
 
-class AsyncEntities(_Handle[E]):
+class AsyncEntities[E: Entity](_Handle[E]):
     """The entities of one type, created by `AsyncClient.entities`. Its methods mirror those of `Entities`.
 
     Decisions are plain functions, and run on a thread outside the event loop. A cancelled call may still commit, and
     you won't be told. To learn the outcome, use `timeout`.
     """
 
-    async def decide(
+    async def decide[C, T](
         self: _HandleOf[C],
         key: str,
         decide: Callable[[E], tuple[Sequence[C], T]],
@@ -272,7 +264,7 @@ class AsyncEntities(_Handle[E]):
         result: T = await run_async(self._client, (EntityRef(self, key),), call, request, fingerprint, timeout)
         return result
 
-    async def decide_together(
+    async def decide_together[C, T](
         self: _HandleOf[C],
         keys: Sequence[str],
         decide: Callable[..., tuple[Sequence[Sequence[C]], T]],
@@ -287,7 +279,7 @@ class AsyncEntities(_Handle[E]):
         result: T = await run_async(self._client, self._refs(keys), call, request, fingerprint, timeout)
         return result
 
-    async def decide_with(
+    async def decide_with[C, T](
         self: _HandleOf[C],
         keys: str | Sequence[str],
         decide: Callable[..., tuple[Sequence[C] | Sequence[Sequence[C]], T]],
@@ -316,7 +308,7 @@ class AsyncEntities(_Handle[E]):
         state: E = call.result()
         return state
 
-    async def repair(
+    async def repair[C](
         self: _HandleOf[C], key: str, id: int, changes: Sequence[C], *, reason: str, timeout: float | None = None
     ) -> None:
         """Unblocks an entity that raises `Unreadable`: `changes` take the place of its changes in transaction `id`."""

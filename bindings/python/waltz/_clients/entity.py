@@ -2,21 +2,18 @@
 
 from collections.abc import Sequence
 from types import GenericAlias
-from typing import TYPE_CHECKING, Any, ClassVar, Generic
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from .._support.evolution import Upcast
 
+# `class Entity[C]` would make `Generic` a base at run time.
+C = TypeVar("C", default=Any)
+
 if TYPE_CHECKING:
-    from typing_extensions import TypeVar
 
-    C = TypeVar("C", default=Any)
-
-    class _OfChanges(Generic[C]): ...
+    class _OfChanges[C]: ...
 
 else:
-    from typing import TypeVar
-
-    C = TypeVar("C")
 
     class _OfChanges:
         """Pydantic warns about a model that has `Generic` before `BaseModel` among its bases."""

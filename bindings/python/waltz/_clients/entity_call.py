@@ -15,7 +15,7 @@ from .entity import Entity
 
 _numbers = itertools.count()
 
-Proposal = tuple[list[list[bytes]], str | None, bool]
+type Proposal = tuple[list[list[bytes]], str | None, bool]
 """The changes of each entity, the answer to store, and whether a condition still waits."""
 
 

@@ -1,9 +1,7 @@
 """The clients' methods that decide on entities of any types, with an overload for each number of entities."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeAlias, TypedDict, TypeVar, overload
+from typing import Any, TypedDict, Unpack, overload
 
 from .._execution.attachments import Attachments
 from .._values import Data
@@ -12,42 +10,31 @@ from .entities import EntityRef, run, run_async
 from .entity import Entity
 from .entity_call import Call
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-A = TypeVar("A", bound=Entity)
-B = TypeVar("B", bound=Entity)
-C = TypeVar("C", bound=Entity)
-D = TypeVar("D", bound=Entity)
-E = TypeVar("E", bound=Entity)
-F = TypeVar("F", bound=Entity)
-T = TypeVar("T")
-# The changes that each of those entity types declares.
-CA = TypeVar("CA")
-CB = TypeVar("CB")
-CC = TypeVar("CC")
-CD = TypeVar("CD")
-CE = TypeVar("CE")
-CF = TypeVar("CF")
-
-Refs1: TypeAlias = tuple[EntityRef[A, CA]]
-Refs2: TypeAlias = tuple[EntityRef[A, CA], EntityRef[B, CB]]
-Refs3: TypeAlias = tuple[EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC]]
-Refs4: TypeAlias = tuple[EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC], EntityRef[D, CD]]
-Refs5: TypeAlias = tuple[EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC], EntityRef[D, CD], EntityRef[E, CE]]
-Refs6: TypeAlias = tuple[
+# `A` to `F` are entity types, and `CA` to `CF` are the changes that they declare.
+type Refs1[A: Entity, CA] = tuple[EntityRef[A, CA]]
+type Refs2[A: Entity, CA, B: Entity, CB] = tuple[EntityRef[A, CA], EntityRef[B, CB]]
+type Refs3[A: Entity, CA, B: Entity, CB, C: Entity, CC] = tuple[EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC]]
+type Refs4[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD] = tuple[
+    EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC], EntityRef[D, CD]
+]
+type Refs5[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE] = tuple[
+    EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC], EntityRef[D, CD], EntityRef[E, CE]
+]
+type Refs6[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, F: Entity, CF] = tuple[
     EntityRef[A, CA], EntityRef[B, CB], EntityRef[C, CC], EntityRef[D, CD], EntityRef[E, CE], EntityRef[F, CF]
 ]
 # A list of lists has one type for all of its items, so only a tuple of lists can be checked.
-Changes1: TypeAlias = tuple[tuple[Sequence[CA]] | list[Any], T]
-Changes2: TypeAlias = tuple[tuple[Sequence[CA], Sequence[CB]] | list[Any], T]
-Changes3: TypeAlias = tuple[tuple[Sequence[CA], Sequence[CB], Sequence[CC]] | list[Any], T]
-Changes4: TypeAlias = tuple[tuple[Sequence[CA], Sequence[CB], Sequence[CC], Sequence[CD]] | list[Any], T]
-Changes5: TypeAlias = tuple[tuple[Sequence[CA], Sequence[CB], Sequence[CC], Sequence[CD], Sequence[CE]] | list[Any], T]
-Changes6: TypeAlias = tuple[
+type Changes1[CA, T] = tuple[tuple[Sequence[CA]] | list[Any], T]
+type Changes2[CA, CB, T] = tuple[tuple[Sequence[CA], Sequence[CB]] | list[Any], T]
+type Changes3[CA, CB, CC, T] = tuple[tuple[Sequence[CA], Sequence[CB], Sequence[CC]] | list[Any], T]
+type Changes4[CA, CB, CC, CD, T] = tuple[tuple[Sequence[CA], Sequence[CB], Sequence[CC], Sequence[CD]] | list[Any], T]
+type Changes5[CA, CB, CC, CD, CE, T] = tuple[
+    tuple[Sequence[CA], Sequence[CB], Sequence[CC], Sequence[CD], Sequence[CE]] | list[Any], T
+]
+type Changes6[CA, CB, CC, CD, CE, CF, T] = tuple[
     tuple[Sequence[CA], Sequence[CB], Sequence[CC], Sequence[CD], Sequence[CE], Sequence[CF]] | list[Any], T
 ]
-Changes: TypeAlias = tuple[Sequence[Sequence[Any]], T]
+type Changes[T] = tuple[Sequence[Sequence[Any]], T]
 
 
 class Options(TypedDict, total=False):
@@ -61,17 +48,17 @@ class EntityDecisions(Connection):
     """The part of `Client` that decides on entities."""
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, T](
         self, entities: Refs1[A, CA], decide: Callable[[A], Changes1[CA, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, B: Entity, CB, T](
         self, entities: Refs2[A, CA, B, CB], decide: Callable[[A, B], Changes2[CA, CB, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, T](
         self,
         entities: Refs3[A, CA, B, CB, C, CC],
         decide: Callable[[A, B, C], Changes3[CA, CB, CC, T]],
@@ -79,7 +66,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, T](
         self,
         entities: Refs4[A, CA, B, CB, C, CC, D, CD],
         decide: Callable[[A, B, C, D], Changes4[CA, CB, CC, CD, T]],
@@ -87,7 +74,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, T](
         self,
         entities: Refs5[A, CA, B, CB, C, CC, D, CD, E, CE],
         decide: Callable[[A, B, C, D, E], Changes5[CA, CB, CC, CD, CE, T]],
@@ -95,7 +82,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, F: Entity, CF, T](
         self,
         entities: Refs6[A, CA, B, CB, C, CC, D, CD, E, CE, F, CF],
         decide: Callable[[A, B, C, D, E, F], Changes6[CA, CB, CC, CD, CE, CF, T]],
@@ -103,11 +90,11 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide(
+    def decide[T](
         self, entities: list[EntityRef[Any]], decide: Callable[..., Changes[T]], **options: Unpack[Options]
     ) -> T: ...
 
-    def decide(
+    def decide[T](
         self,
         entities: Sequence[EntityRef[Any]],
         decide: Callable[..., Changes[T]],
@@ -133,12 +120,12 @@ class EntityDecisions(Connection):
         return result
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, T](
         self, entities: Refs1[A, CA], decide: Callable[[A, Attachments], Changes1[CA, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, B: Entity, CB, T](
         self,
         entities: Refs2[A, CA, B, CB],
         decide: Callable[[A, B, Attachments], Changes2[CA, CB, T]],
@@ -146,7 +133,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, T](
         self,
         entities: Refs3[A, CA, B, CB, C, CC],
         decide: Callable[[A, B, C, Attachments], Changes3[CA, CB, CC, T]],
@@ -154,7 +141,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, T](
         self,
         entities: Refs4[A, CA, B, CB, C, CC, D, CD],
         decide: Callable[[A, B, C, D, Attachments], Changes4[CA, CB, CC, CD, T]],
@@ -162,7 +149,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, T](
         self,
         entities: Refs5[A, CA, B, CB, C, CC, D, CD, E, CE],
         decide: Callable[[A, B, C, D, E, Attachments], Changes5[CA, CB, CC, CD, CE, T]],
@@ -170,7 +157,7 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, F: Entity, CF, T](
         self,
         entities: Refs6[A, CA, B, CB, C, CC, D, CD, E, CE, F, CF],
         decide: Callable[[A, B, C, D, E, F, Attachments], Changes6[CA, CB, CC, CD, CE, CF, T]],
@@ -178,11 +165,11 @@ class EntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    def decide_with(
+    def decide_with[T](
         self, entities: list[EntityRef[Any]], decide: Callable[..., Changes[T]], **options: Unpack[Options]
     ) -> T: ...
 
-    def decide_with(
+    def decide_with[T](
         self,
         entities: Sequence[EntityRef[Any]],
         decide: Callable[..., Changes[T]],
@@ -202,17 +189,17 @@ class AsyncEntityDecisions(Connection):
     """The part of `AsyncClient` that decides on entities."""
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, T](
         self, entities: Refs1[A, CA], decide: Callable[[A], Changes1[CA, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, B: Entity, CB, T](
         self, entities: Refs2[A, CA, B, CB], decide: Callable[[A, B], Changes2[CA, CB, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, T](
         self,
         entities: Refs3[A, CA, B, CB, C, CC],
         decide: Callable[[A, B, C], Changes3[CA, CB, CC, T]],
@@ -220,7 +207,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, T](
         self,
         entities: Refs4[A, CA, B, CB, C, CC, D, CD],
         decide: Callable[[A, B, C, D], Changes4[CA, CB, CC, CD, T]],
@@ -228,7 +215,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, T](
         self,
         entities: Refs5[A, CA, B, CB, C, CC, D, CD, E, CE],
         decide: Callable[[A, B, C, D, E], Changes5[CA, CB, CC, CD, CE, T]],
@@ -236,7 +223,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, F: Entity, CF, T](
         self,
         entities: Refs6[A, CA, B, CB, C, CC, D, CD, E, CE, F, CF],
         decide: Callable[[A, B, C, D, E, F], Changes6[CA, CB, CC, CD, CE, CF, T]],
@@ -244,11 +231,11 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide(
+    async def decide[T](
         self, entities: list[EntityRef[Any]], decide: Callable[..., Changes[T]], **options: Unpack[Options]
     ) -> T: ...
 
-    async def decide(
+    async def decide[T](
         self,
         entities: Sequence[EntityRef[Any]],
         decide: Callable[..., Changes[T]],
@@ -264,12 +251,12 @@ class AsyncEntityDecisions(Connection):
         return result
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, T](
         self, entities: Refs1[A, CA], decide: Callable[[A, Attachments], Changes1[CA, T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, B: Entity, CB, T](
         self,
         entities: Refs2[A, CA, B, CB],
         decide: Callable[[A, B, Attachments], Changes2[CA, CB, T]],
@@ -277,7 +264,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, T](
         self,
         entities: Refs3[A, CA, B, CB, C, CC],
         decide: Callable[[A, B, C, Attachments], Changes3[CA, CB, CC, T]],
@@ -285,7 +272,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, T](
         self,
         entities: Refs4[A, CA, B, CB, C, CC, D, CD],
         decide: Callable[[A, B, C, D, Attachments], Changes4[CA, CB, CC, CD, T]],
@@ -293,7 +280,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, T](
         self,
         entities: Refs5[A, CA, B, CB, C, CC, D, CD, E, CE],
         decide: Callable[[A, B, C, D, E, Attachments], Changes5[CA, CB, CC, CD, CE, T]],
@@ -301,7 +288,7 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[A: Entity, CA, B: Entity, CB, C: Entity, CC, D: Entity, CD, E: Entity, CE, F: Entity, CF, T](
         self,
         entities: Refs6[A, CA, B, CB, C, CC, D, CD, E, CE, F, CF],
         decide: Callable[[A, B, C, D, E, F, Attachments], Changes6[CA, CB, CC, CD, CE, CF, T]],
@@ -309,11 +296,11 @@ class AsyncEntityDecisions(Connection):
     ) -> T: ...
 
     @overload
-    async def decide_with(
+    async def decide_with[T](
         self, entities: list[EntityRef[Any]], decide: Callable[..., Changes[T]], **options: Unpack[Options]
     ) -> T: ...
 
-    async def decide_with(
+    async def decide_with[T](
         self,
         entities: Sequence[EntityRef[Any]],
         decide: Callable[..., Changes[T]],

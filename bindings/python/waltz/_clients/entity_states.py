@@ -6,12 +6,9 @@ from collections.abc import Sized
 from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import Generic, TypeVar
 from uuid import UUID
 
 from .._support.reflection import classes_of_fields, describe_defaults, difference, fields, mutable_defaults
-
-S = TypeVar("S")
 
 _SPARE_FRAMES = 16
 _IMMUTABLE = frozenset({type(None), bool, int, float, str, bytes, Decimal, UUID, date, datetime, timedelta})
@@ -27,7 +24,7 @@ def _is_plain(cls: type) -> bool:
     return not has_hook and cls not in copyreg.dispatch_table
 
 
-class States(Generic[S]):
+class States[S]:
     """A mutable value in the body of the class is the default of a field, as in pydantic, and each state gets a copy.
 
     That does not hold for a constant, whose name is in upper case or which is annotated with `ClassVar` or `Final`.

@@ -1,13 +1,13 @@
 """The declared homes of entities."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Self
 
 if TYPE_CHECKING:
 
     class _Method:
+        def __new__(cls, function: Callable[[str], str]) -> Self: ...
+
         def __init__(self, function: Callable[[str], str]) -> None: ...
 
 else:
@@ -20,6 +20,9 @@ class Home(_Method):
 
     The log records it with the type's first change, and refuses a program that has another one.
     """
+
+    def __new__(cls, form: str, text: str, function: Callable[[str], str]) -> Self:
+        return super().__new__(cls, function)
 
     def __init__(self, form: str, text: str, function: Callable[[str], str]) -> None:
         """Use `before` or `constant`."""

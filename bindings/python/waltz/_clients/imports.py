@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import AsyncIterable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import datetime
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 from uuid import UUID
 
 from .._native import Object
@@ -48,7 +48,7 @@ class ImportProgress(NamedTuple):
     """The import's rows in the log, from all runs. If it is less than `read`, the source repeats keys."""
 
 
-OnProgress: TypeAlias = Callable[[ImportProgress], object] | None
+type OnProgress = Callable[[ImportProgress], object] | None
 
 
 def import_options(id: str, jobs: bool, since: Mapping[int, int] | None, strict: bool) -> tuple[object, ...]:
@@ -141,7 +141,7 @@ class _Batch:
         self._bytes = 0
         try:
             yield rows
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             for number, fields in enumerate(rows, self._count - len(rows) + 1):
                 try:
                     native.ask("convert", fields)

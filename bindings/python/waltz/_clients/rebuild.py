@@ -22,7 +22,7 @@ def rebuild(
     lazy: bool = False,
     threads: int = 4,
     **settings: object,
-) -> "Rebuild":
+) -> Rebuild:
     """Starts applying the log to a copy, whose `callbacks` must have their own tables and their own marks.
 
     Use the same `name` in each run for this copy, and for no other copy. Before anything is read, the consumer
@@ -48,7 +48,7 @@ async def rebuild_async(
     lazy: bool = False,
     threads: int = 4,
     **settings: object,
-) -> "AsyncRebuild":
+) -> AsyncRebuild:
     """Like `rebuild`, for callbacks that run in this event loop."""
     loop = asyncio.get_running_loop()
     client = AsyncClient(server, callbacks, lazy, threads, 0, settings, loop)
@@ -81,7 +81,7 @@ class Rebuild:
         self.consumer = consumer
         """The consumer that holds back retention. Pass it to `Client.remove_consumer` after the last run."""
 
-    def __iter__(self) -> "Rebuild":
+    def __iter__(self) -> Rebuild:
         return self
 
     def __next__(self) -> RebuildProgress:
@@ -105,7 +105,7 @@ class Rebuild:
         """Stops applying. The hold stays, so that a later run can continue."""
         self._client.close()
 
-    def __enter__(self) -> "Rebuild":
+    def __enter__(self) -> Rebuild:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -121,7 +121,7 @@ class AsyncRebuild:
         self._reports = reports
         self.consumer = consumer
 
-    def __aiter__(self) -> "AsyncRebuild":
+    def __aiter__(self) -> AsyncRebuild:
         return self
 
     async def __anext__(self) -> RebuildProgress:
@@ -140,7 +140,7 @@ class AsyncRebuild:
         """Stops applying. The hold stays, so that a later run can continue."""
         await self._client.close()
 
-    async def __aenter__(self) -> "AsyncRebuild":
+    async def __aenter__(self) -> AsyncRebuild:
         return self
 
     async def __aexit__(self, *_: object) -> None:

@@ -1,8 +1,8 @@
 """Passes schedules to the native library, which runs them, and calls their deadline functions for it."""
 
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
-from typing import TYPE_CHECKING, Any, TypeAlias
+from datetime import UTC, datetime, timedelta, timezone
+from typing import TYPE_CHECKING, Any
 from zoneinfo import ZoneInfo
 
 from .._errors import failure_of
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
     from .asynchronous import AsyncClient
     from .blocking import Client
 
-Every: TypeAlias = timedelta | str | Callable[[datetime], datetime]
+type Every = timedelta | str | Callable[[datetime], datetime]
 """An interval counted from 1970 in UTC, a cron expression, or a function that returns the deadline after a time."""
-Zone: TypeAlias = str | ZoneInfo | timezone | None
+type Zone = str | ZoneInfo | timezone | None
 """The time zone of a cron expression, such as "Europe/Berlin". `None` means UTC."""
 
 
@@ -49,7 +49,7 @@ class Schedule:
         self._options = [name, rule, False, _zone_text(zone), bool(make_up), partition, False]
         if rule is not None:
             # A framework declares schedules at import, where a mistake is easiest to find.
-            library.ask("next_deadline", since_1970(datetime.now(timezone.utc)), None, self._options)
+            library.ask("next_deadline", since_1970(datetime.now(UTC)), None, self._options)
 
     async def open(self, client: Object, ask: Callable[..., Any]) -> Object:
         """Returns the running native schedule. `ask` calls a native object, and may return an awaitable."""
@@ -87,7 +87,7 @@ def _no_handler(_: object) -> None:
 class ScheduleWorker(Worker):
     """Runs a schedule. It has a thread for the deadline function in place of handlers."""
 
-    def __init__(self, client: "Client", schedule: Schedule) -> None:
+    def __init__(self, client: Client, schedule: Schedule) -> None:
         self._schedule = schedule
         super().__init__(client, schedule.name, {}, _no_handler)
 
@@ -107,7 +107,7 @@ class ScheduleWorker(Worker):
 class AsyncScheduleWorker(AsyncWorker):
     """Like `ScheduleWorker`. The deadline function runs in the event loop."""
 
-    def __init__(self, client: "AsyncClient", schedule: Schedule) -> None:
+    def __init__(self, client: AsyncClient, schedule: Schedule) -> None:
         self._schedule = schedule
         super().__init__(client, schedule.name, {}, _no_handler)
 

@@ -10,7 +10,7 @@ from .blocking import Client
 from .connection import Server
 from .progress import RebuildProgress, progress_of
 
-OnProgress = Callable[[RebuildProgress], object] | None
+type OnProgress = Callable[[RebuildProgress], object] | None
 
 
 def replay(

@@ -3,14 +3,12 @@
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from .._errors import WaltzError, failure_of
 from .._support.functions import finished
 from .._values import Data
 from .connection import Connection
-
-T = TypeVar("T")
 
 ERASED = "waltz-erased"
 """The event that `Vault.erase` appends to every partition. Its data is the person's id."""
@@ -55,7 +53,7 @@ def _has_bulk_operations(keys: KeyStore) -> bool:
     return replaces("get_entries", "get") and replaces("insert_entries", "insert")
 
 
-def _listed(values: Iterable[T]) -> list[T]:
+def _listed[T](values: Iterable[T]) -> list[T]:
     if isinstance(values, str | bytes | bytearray | memoryview):
         raise TypeError(f"a bulk call takes an iterable of values, not one {type(values).__name__}")
     return list(values)

@@ -12,7 +12,7 @@ import time
 import traceback
 from collections.abc import Callable, Collection, Coroutine, Generator, Iterable
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Literal, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
 from .._errors import Closed, InDoubt
 from .._execution.callbacks import logger
@@ -31,8 +31,7 @@ if TYPE_CHECKING:
     from .asynchronous import AsyncClient
     from .blocking import Client
 
-T = TypeVar("T")
-Handler = Callable[[Job], object]
+type Handler = Callable[[Job], object]
 
 _SECONDS_BETWEEN_THREAD_STARTS = 1
 # These outcomes of a final decision need not fail the attempt, and the native library logs them.
@@ -143,7 +142,7 @@ def _is_exit_by_signal(error: BaseException) -> bool:
 class Worker:
     """This process's share of a worker, created by `Client.worker`. It runs until it or its client is closed."""
 
-    def __init__(self, client: "Client", name: str, options: WorkerOptions, handler: Handler) -> None:
+    def __init__(self, client: Client, name: str, options: WorkerOptions, handler: Handler) -> None:
         require_synchronous(handler, "handler")
         self.handler = handler
         self._client = client
@@ -226,7 +225,7 @@ class Worker:
 class AsyncWorker:
     """Like `Worker`, for an `AsyncClient`. It starts in the background: await it to wait for that and get any error."""
 
-    def __init__(self, client: "AsyncClient", name: str, options: WorkerOptions, handler: Handler) -> None:
+    def __init__(self, client: AsyncClient, name: str, options: WorkerOptions, handler: Handler) -> None:
         require_function(handler, "handler")
         client._calls.check_loop()
         self.handler = handler
@@ -242,7 +241,7 @@ class AsyncWorker:
         self._starting = asyncio.create_task(self._start(arguments))
         client._async_workers.add(self)
 
-    def __await__(self) -> Generator[Any, None, "AsyncWorker"]:
+    def __await__(self) -> Generator[Any, None, AsyncWorker]:
         return self._starting.__await__()
 
     @property
@@ -292,7 +291,7 @@ class AsyncWorker:
         for task in self._starting, *self._tasks:
             task.cancel()
 
-    def _spawn(self, work: Coroutine[Any, Any, T]) -> "asyncio.Task[T]":
+    def _spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -302,7 +301,7 @@ class AsyncWorker:
         native, timeout = await self._client._ask("worker", *arguments)
         return native, timeout
 
-    async def _start(self, arguments: tuple[object, ...]) -> "AsyncWorker":
+    async def _start(self, arguments: tuple[object, ...]) -> AsyncWorker:
         try:
             native, timeout = await self._open(arguments)
         except Exception as error:

@@ -91,7 +91,7 @@ class Callbacks:
 class DatabaseCallbacks(Callbacks):
     """The base of the database integrations. Workers read their mark again, to notice a database that went back."""
 
-    _marks: "Marks[Any]"
+    _marks: Marks[Any]
 
     async def _drive(self, work: Callable[[], None]) -> None:
         """Runs synchronous code that uses `_marks`, without blocking the event loop."""
@@ -141,7 +141,7 @@ def check_callbacks(callbacks: Callbacks, can_await: bool) -> None:
 class CallbackThreads:
     """The threads of one client. They end when the native client has closed."""
 
-    def __init__(self, new_worker: "Callable[[CallbackThreads], Worker]", count: int, has_database: bool) -> None:
+    def __init__(self, new_worker: Callable[[CallbackThreads], Worker], count: int, has_database: bool) -> None:
         self._new_worker = new_worker
         self._count = count
         self._stopped = threading.Event()

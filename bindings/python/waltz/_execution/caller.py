@@ -11,7 +11,7 @@ from .._support.functions import discard, resolved
 from .closing import Closer
 from .loan import Loan
 
-_current: contextvars.ContextVar["Caller | None"] = contextvars.ContextVar("waltz_caller", default=None)
+_current: contextvars.ContextVar[Caller | None] = contextvars.ContextVar("waltz_caller", default=None)
 
 
 class Caller:

@@ -5,7 +5,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from types import GeneratorType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .._errors import TimedOut, failure_of
 from .._iterators import consume
@@ -17,8 +17,6 @@ from .closing import Closer
 from .deadlocks import Deadlocks
 from .draft import Draft, Repeated, alone, group_arguments, members
 from .loan import find_loan
-
-T = TypeVar("T")
 
 
 class Decision:
@@ -122,7 +120,7 @@ def _with_additions(given: object, copy: Any) -> object:
 
 
 @dataclass(frozen=True)
-class Decided(Generic[T]):
+class Decided[T]:
     """The result of `submit`."""
 
     value: T
@@ -217,7 +215,7 @@ class Submission:
         return error
 
 
-def decided(value: T, end: list[Any]) -> Decided[T]:
+def decided[T](value: T, end: list[Any]) -> Decided[T]:
     return Decided(value, end[1], end[1] is None or bool(end[2]))
 
 

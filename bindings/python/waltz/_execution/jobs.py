@@ -6,9 +6,9 @@ import json
 import operator
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from numbers import Real
-from typing import Any, Literal, TypeVar, overload
+from typing import Any, Literal, overload
 from uuid import UUID
 
 from .._errors import FinalFailure, StaleSnapshot, failure_of, is_unreadable
@@ -23,7 +23,6 @@ from .draft import Draft
 
 JobFailures = Literal["raise", "return", "retry"]
 
-C = TypeVar("C")
 
 _LONGEST_DELAY = timedelta(days=1000 * 365)
 
@@ -104,7 +103,7 @@ class Job(Decision):
     @overload
     def change(self) -> Any: ...
     @overload
-    def change(self, expected: type[C]) -> C: ...
+    def change[C](self, expected: type[C]) -> C: ...
     def change(self, expected: type[Any] = object) -> Any:
         """Returns the change that this job is for, in a worker with the option `entities`. `key` is its entity's key.
 
@@ -229,7 +228,7 @@ class Timer:
         """Schedules the job for a time on the cluster's clock, at most 1,000 years away. A past time means now."""
         if not isinstance(time, datetime):
             raise TypeError(f"a timer's time has to be a `datetime`, not {time!r}")
-        if since_1970(time) > since_1970(datetime.now(timezone.utc) + _LONGEST_DELAY):
+        if since_1970(time) > since_1970(datetime.now(UTC) + _LONGEST_DELAY):
             raise ValueError(f"a timer's time can be at most 1,000 years away, not {time}")
         return _draft(data, "timer_at", self.worker, self.key, max(0, since_1970(time)))
 
@@ -254,7 +253,7 @@ def message(worker: str, to: int, key: str | int | UUID, data: Data) -> Draft:
 def _key_text(key: object) -> Data:
     if isinstance(key, int) and not isinstance(key, bool):
         return str(int(key))
-    if not isinstance(key, Data | UUID):
+    if not isinstance(key, bytes | bytearray | memoryview | str | UUID):
         raise ValueError(f"the key of a timer or message has to be a string, an integer or a `UUID`, not {key!r}")
     return key_of(key)
 

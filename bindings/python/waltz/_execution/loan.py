@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 POLL_INTERVAL = 0.001
 _WAIT_FOR_ROLLBACK = 1
 
-_published: dict[int, "Loan"] = {}
+_published: dict[int, Loan] = {}
 
 
 class Loan:
@@ -32,9 +32,9 @@ class Loan:
     machine: Object
     """The native marks object, which identifies the database."""
     operation: Object
-    lease: "Lease"
+    lease: Lease
     sqlite_file: str | None = None
-    relay: "Relay | None" = None
+    relay: Relay | None = None
 
     def __init__(self, number: int) -> None:
         self._number = number
@@ -50,7 +50,7 @@ class Loan:
         self.rejection: Exception | None = None
         """Why the records of the decision could not be applied."""
 
-    def publish(self, machine: Object, operation: Object, lease: "Lease", sqlite_file: str | None) -> None:
+    def publish(self, machine: Object, operation: Object, lease: Lease, sqlite_file: str | None) -> None:
         self.machine = machine
         self.operation = operation
         self.lease = lease

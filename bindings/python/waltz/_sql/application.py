@@ -1,16 +1,15 @@
 """The application's functions and the options that all database layers share."""
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from .._native import Transaction, library
 from .._support.functions import require_function, require_synchronous
 from .lease import Applied
 from .read_model import ReadModel
 
-F = TypeVar("F")
-ByEvent = Mapping[str, F]
-Function = Callable[..., object]
+type ByEvent[F] = Mapping[str, F]
+type Function = Callable[..., object]
 
 
 class DatabaseOptions(TypedDict, total=False):

@@ -4,17 +4,15 @@ import contextlib
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .runtime import Runtime
-
-T = TypeVar("T")
 
 # An older attempt may hang, and a new one has better chances.
 _SECONDS_WORTH_WAITING = 4
 
 
-class Attempt(Generic[T]):
+class Attempt[T]:
     def __init__(self, take: Callable[[], T], put_back: Callable[[T], object], runtime: Runtime) -> None:
         self.result: Future[T] = Future()
         self.began_at = time.monotonic()

@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from types import GeneratorType
-from typing import Any, Generic
+from typing import Any
 
 from .._errors import DatabaseError
 from .._execution.caller import Caller
@@ -15,7 +15,7 @@ from .._execution.loan import POLL_INTERVAL, Loan
 from .._gevent import task_or_thread
 from .drivers import is_server_side
 from .guard import Guard
-from .lease import L
+from .lease import Lease
 from .relay import Relay
 from .runtime import Runtime
 from .watchdog import Watch
@@ -94,7 +94,7 @@ class LoanGuard(Guard):
             super().failed(error)
 
 
-class LentSnapshot(Generic[L]):
+class LentSnapshot[L: Lease]:
     """A context manager for the snapshot of a tried decision. The trial validates the rows before it appends."""
 
     _lease: L

@@ -4,7 +4,7 @@ import contextlib
 import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Unpack
 
 from .._errors import DatabaseError
 from .._execution.decision import Decision
@@ -30,11 +30,8 @@ from .psycopg import can_roll_back_directly, discard_reply, end_snapshot, execut
 from .statements import SpareCursors, Statements
 from .watchdog import bounded, connecting
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Apply = Callable[[Transaction, Statements], object]
-ApplyTogether = Callable[[list[Transaction], Statements], object]
+type Apply = Callable[[Transaction, Statements], object]
+type ApplyTogether = Callable[[list[Transaction], Statements], object]
 
 _SECONDS_FOR_FIRST_CONNECTION = 30
 # A service with a read model starts without its database after this time.
@@ -122,7 +119,7 @@ class _Lease(Lease):
         self.may_keep_prepared = False
         finished(self._apply(transaction, self.statements), "apply")
 
-    def borrow(self, guard: LoanGuard) -> "_Lease":
+    def borrow(self, guard: LoanGuard) -> _Lease:
         borrowed = _Lease(self._pool, self._apply)
         connection = self._connection
         if self.may_be_tied_to_thread and not is_usable_here(connection, "sqlite"):
@@ -199,7 +196,7 @@ class Database(MarksCallbacks[_Lease]):
         pool_size: int = 10,
         pool_lifetime: float = 1800,
         pool_idle: float = 300,
-        **options: "Unpack[DatabaseOptions]",
+        **options: Unpack[DatabaseOptions],
     ) -> None:
         application = Application(apply, apply_together, options)
         library.ask("check_marks_table", marks)

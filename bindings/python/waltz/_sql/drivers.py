@@ -14,7 +14,7 @@ from .._errors import DatabaseError, DatabaseWentBack, NotYetKnown
 _DRIVERS = {"postgresql": ("psycopg", "psycopg2"), "mysql": ("pymysql", "MySQLdb"), "sqlite": ("sqlite3",)}
 # Where PyMySQL, asyncpg, aiomysql and pg8000 keep their sockets.
 _SOCKETS = ("_sock", "_transport", "_writer", "_usock")
-# `sqlite3.LEGACY_TRANSACTION_CONTROL`, which exists from Python 3.12 on.
+# `sqlite3.LEGACY_TRANSACTION_CONTROL`. Python may be built without `sqlite3`, so it is not imported.
 _SQLITE_LEGACY_CONTROL = -1
 SQLITE_FILES = "PRAGMA database_list"
 

@@ -115,7 +115,7 @@ class Streaming:
         while (row := self._guard.waiting(next, rows, _END)) is not _END:
             yield row
 
-    def __enter__(self) -> "Streaming":
+    def __enter__(self) -> Streaming:
         return Streaming(self._guard.waiting(self._target.__enter__), self._guard)
 
     def __exit__(self, *exception: object) -> Any:

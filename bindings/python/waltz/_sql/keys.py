@@ -3,7 +3,7 @@
 import time
 import weakref
 from collections.abc import Callable, Sequence
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from .._errors import Closed, DatabaseError, TimedOut
 from .._execution.caller import current_caller
@@ -13,8 +13,6 @@ from .drivers import SQLITE_FILES, describe, is_usable_here, sqlite_file_of
 from .key_connection import KeyConnection
 from .pool import Limits, Pool, Pooled
 from .watchdog import bounded, connecting
-
-T = TypeVar("T")
 
 
 class _Result(NamedTuple):
@@ -54,7 +52,7 @@ class _Operation:
             while (step := steps.ask("next"))[0] != "done":
                 try:
                     reply = self._perform(step)
-                except (TimedOut, Closed):
+                except TimedOut, Closed:
                     raise
                 except Exception as error:
                     errors.append(error)
@@ -93,7 +91,7 @@ class _Operation:
                 raise AssertionError(f"the native library asks for an unknown step: {step[0]}")
         return ()
 
-    def _wait(self, connection: KeyConnection, call: Callable[[], T]) -> T:
+    def _wait[T](self, connection: KeyConnection, call: Callable[[], T]) -> T:
         if connection.dialect == "sqlite":
             return call()
         with bounded(self._timeout) as watch:

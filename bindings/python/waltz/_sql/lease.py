@@ -3,7 +3,7 @@
 import contextlib
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from .._native import Transaction
 from .guard import Guard
@@ -11,9 +11,8 @@ from .guard import Guard
 if TYPE_CHECKING:
     from .borrowing import LoanGuard
 
-L = TypeVar("L", bound="Lease")
 Mode = Literal["autocommit", "write", "read"]
-Applied = Transaction | list[Transaction]
+type Applied = Transaction | list[Transaction]
 """The first argument of the application's `apply` or `apply_together`."""
 
 
@@ -53,7 +52,7 @@ class Lease(ABC):
         """Calls the application, and sends all its changes to the database."""
 
     @abstractmethod
-    def borrow(self: L, guard: "LoanGuard") -> L:
+    def borrow(self, guard: LoanGuard) -> Self:
         """Returns a lease of the same connection for a tried decision, on whose thread this is called.
 
         The two leases share no state of the framework, so the decision can't affect later ones even after its eviction.

@@ -8,7 +8,7 @@ import copy
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, closing, nullcontext
-from typing import Any, Generic
+from typing import Any
 
 from .._errors import DatabaseError
 from .._execution.callbacks import DatabaseCallbacks
@@ -22,7 +22,7 @@ from .._values import Position, micros
 from .application import Application, texts
 from .attempts import Unclaimed
 from .borrowing import LentSnapshot
-from .lease import L
+from .lease import Lease
 from .operation import Operation, Options
 from .runtime import Runtime
 from .snapshot import RunValidation, Snapshot
@@ -32,7 +32,7 @@ from .trial import TrialOperation, Wait
 _A_CENTURY = 100 * 365 * 86400
 
 
-class Marks(Generic[L]):
+class Marks[L: Lease]:
     """The operations on one marks table. Each returns once the state machine has finished it."""
 
     def __init__(
@@ -73,7 +73,7 @@ class Marks(Generic[L]):
         self._machine.get().ask("set_dialect", dialect, joins_statements)
         self._options = self._options._replace(is_watched=bool(self._machine.get().ask("is_watched")))
 
-    def with_leases(self, new_lease: Callable[[], L]) -> "Marks[L]":
+    def with_leases(self, new_lease: Callable[[], L]) -> Marks[L]:
         """The same state machine, which knows the followed logs, on other connections."""
         other = copy.copy(self)
         other._new_lease = new_lease
@@ -178,7 +178,7 @@ class Marks(Generic[L]):
         return operation
 
 
-class MarksCallbacks(DatabaseCallbacks, Generic[L]):
+class MarksCallbacks[L: Lease](DatabaseCallbacks):
     """Synchronous callbacks that keep their position in a marks table."""
 
     _marks: Marks[L]

@@ -1,10 +1,9 @@
 """The driver loop, which performs the steps of one operation of the Rust state machine."""
 
 import contextlib
-import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Generic, NamedTuple
+from typing import Any, NamedTuple
 
 from .._errors import DatabaseError, DatabaseWentBack, NotYetKnown, StaleSnapshot, TimedOut
 from .._execution.callbacks import logger
@@ -12,7 +11,7 @@ from .._native import Object, ProcessLocal, Transaction
 from .._support.tracing import applying
 from .drivers import describe, shut_down
 from .guard import Guard
-from .lease import L
+from .lease import Lease
 from .runtime import Runtime
 from .watchdog import Interruption, Watch
 
@@ -33,7 +32,7 @@ class Options(NamedTuple):
     applies_together: bool
 
 
-class Operation(Generic[L]):
+class Operation[L: Lease]:
     """Call `run`, and finally `close`."""
 
     lease: L
@@ -68,7 +67,7 @@ class Operation(Generic[L]):
         _, kind, message, number = step
         cause = None if number is None else errors[number]
         if cause is not None and kind in ("application", "database"):
-            if kind == "database" and sys.version_info >= (3, 11):
+            if kind == "database":
                 cause.add_note(f"Waltz: {message}")
             raise cause
         raise _ERRORS.get(kind, DatabaseError)(message) from cause
@@ -229,7 +228,7 @@ class Operation(Generic[L]):
         with contextlib.closing(self._auxiliary(native, None)) as operation:
             operation.run()
 
-    def _auxiliary(self, native: Object, interruption: Interruption | None) -> "Operation[L]":
+    def _auxiliary(self, native: Object, interruption: Interruption | None) -> Operation[L]:
         operation = Operation(native, self._new_unpooled_lease, self._options, interruption)
         operation._is_auxiliary = True
         return operation

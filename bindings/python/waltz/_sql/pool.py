@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from .._support import idle_connections
 from .drivers import NoConnection
@@ -15,9 +15,6 @@ from .watchdog import TICK, current_watch
 
 class Closeable(Protocol):
     def close(self) -> object: ...
-
-
-C = TypeVar("C", bound=Closeable)
 
 
 @dataclass(frozen=True)
@@ -69,7 +66,7 @@ class _Quota:
 
 
 @dataclass(eq=False)
-class Pooled(Generic[C]):
+class Pooled[C: Closeable]:
     connection: C
     generation: int
     opened_at: float
@@ -78,7 +75,7 @@ class Pooled(Generic[C]):
     """That of readers or writers, whichever has taken the connection."""
 
 
-class Pool(Generic[C]):
+class Pool[C: Closeable]:
     """Has at most `limits.size` connections, one of which snapshots can never take.
 
     Expired connections are closed whenever the pool is used, and by `close_idle`.
@@ -105,7 +102,7 @@ class Pool(Generic[C]):
         self._generation = 0
         idle_connections.register(self)
 
-    def unpooled(self) -> "Pool[C]":
+    def unpooled(self) -> Pool[C]:
         """A pool for the same database that has its own quota, and keeps no connection."""
         return Pool(self._connect, replace(self._limits, idle=0), has_one_writer=False)
 
@@ -197,7 +194,7 @@ class Pool(Generic[C]):
             quota.release()
 
 
-def _close_all(closing: list[Pooled[C]]) -> None:
+def _close_all[C: Closeable](closing: list[Pooled[C]]) -> None:
     while closing:
         # A broken connection may fail to close. One of `sqlite3` from another thread closes when it is dropped.
         with contextlib.suppress(Exception):

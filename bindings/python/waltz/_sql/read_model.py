@@ -4,7 +4,7 @@ import contextlib
 import copy
 import inspect
 from collections.abc import Callable, Iterable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _Calls = Iterable[Callable[[], object]]
 
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 class ChangeOrigin(NamedTuple):
@@ -71,7 +71,7 @@ class ReadModel:
 
     def __init__(
         self,
-        type: "type[Entity]",
+        type: type[Entity],
         apply: Callable[..., object] | None = None,
         *,
         apply_batch: Callable[..., object] | None = None,
@@ -87,7 +87,7 @@ class ReadModel:
         for eraser in self._erasers:
             require_function(eraser, "erase")
 
-    def __add__(self, other: "ReadModel") -> "ReadModel":
+    def __add__(self, other: ReadModel) -> ReadModel:
         if not isinstance(other, ReadModel):
             return NotImplemented
         return self._with(self._parts + other._parts, self._erasers + other._erasers)
@@ -113,12 +113,12 @@ class ReadModel:
         events: list[str] = library.ask("read_model_events", bool(self._erasers))
         return events
 
-    def _wrapped(self, wrap: Callable[[Callable[..., object]], Callable[..., object]]) -> "ReadModel":
+    def _wrapped(self, wrap: Callable[[Callable[..., object]], Callable[..., object]]) -> ReadModel:
         """Returns the same read model with a decorator around each function."""
         parts = [part._replace(function=wrap(part.function)) for part in self._parts]
         return self._with(parts, [wrap(eraser) for eraser in self._erasers])
 
-    def _with(self, parts: list[_Part], erasers: list[Callable[..., object]]) -> "ReadModel":
+    def _with(self, parts: list[_Part], erasers: list[Callable[..., object]]) -> ReadModel:
         other = copy.copy(self)
         other._parts = parts
         other._erasers = erasers

@@ -4,25 +4,23 @@ import queue
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from .attempts import Attempt
 from .runtime import Runtime
-
-T = TypeVar("T")
 
 
 class Relay:
     def __init__(self) -> None:
         self._calls: queue.Queue[tuple[Callable[[], Any], Future[Any]] | None] = queue.Queue()
 
-    def call(self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> T:
+    def call[T](self, function: Callable[..., T], /, *arguments: Any, **named: Any) -> T:
         """Has the serving thread call a function, and waits for its result."""
         result: Future[T] = Future()
         self._calls.put((partial(function, *arguments, **named), result))
         return result.result()
 
-    def serve_during(self, wait: Callable[[], T], runtime: Runtime) -> T:
+    def serve_during[T](self, wait: Callable[[], T], runtime: Runtime) -> T:
         """Runs `wait` on a helper thread, and serves calls on this thread until it has returned."""
         waiting = Attempt(wait, lambda _: None, runtime).result
         waiting.add_done_callback(lambda _: self._calls.put(None))

@@ -7,9 +7,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 class Runtime:
@@ -18,7 +16,7 @@ class Runtime:
     def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 
-    def blocking(self, work: Callable[[], T]) -> T:
+    def blocking[T](self, work: Callable[[], T]) -> T:
         """Calls a function that may block its thread."""
         return work()
 
@@ -41,7 +39,7 @@ class Runtime:
         try:
             thread.start()
         except RuntimeError:
-            # Python 3.12 starts no thread at exit, when clients still finish their jobs.
+            # The interpreter is finalizing, or the process has reached its limit of threads.
             run(work)
         return thread.join
 

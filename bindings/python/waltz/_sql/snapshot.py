@@ -2,20 +2,20 @@
 
 import contextlib
 from collections.abc import Callable
-from typing import Generic, cast
+from typing import cast
 
 from .._errors import StaleSnapshot
 from .._execution.caller import Caller
 from .._execution.decision import Decision
 from .._gevent import thread_or_greenlet
 from .drivers import describe
-from .lease import L
+from .lease import Lease
 from .operation import Operation
 
-RunValidation = Callable[[Callable[[], None]], object]
+type RunValidation = Callable[[Callable[[], None]], object]
 
 
-class Snapshot(Generic[L]):
+class Snapshot[L: Lease]:
     """A context manager for a lease with an open read transaction. It tells the decision the mark of that state.
 
     If the decision ends before the block, the snapshot is validated then, through `run_validation` if that is given.

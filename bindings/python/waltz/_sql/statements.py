@@ -43,7 +43,7 @@ class SpareCursors:
         spare = self._cursors.pop(sql, None)
         return spare[0] if spare is not None and spare[1]() is None else None
 
-    def keep(self, sql: str, cursor: "_Cursor") -> None:
+    def keep(self, sql: str, cursor: _Cursor) -> None:
         if len(self._cursors) < self._capacity:
             self._cursors[sql] = cursor._target, weakref.ref(cursor)
 
@@ -173,14 +173,14 @@ class _Proxy:
 
 class _Cursor(_Proxy):
     __slots__ = ("_connection",)
-    _connection: "_Connection | None"
+    _connection: _Connection | None
 
-    def __init__(self, target: Any, guard: Guard, connection: "_Connection | None" = None) -> None:
+    def __init__(self, target: Any, guard: Guard, connection: _Connection | None = None) -> None:
         super().__init__(target, guard)
         object.__setattr__(self, "_connection", connection)
 
     @property
-    def connection(self) -> "_Connection | None":
+    def connection(self) -> _Connection | None:
         inner = self._target.connection
         if inner is None:
             return None
@@ -231,7 +231,7 @@ class _Cursor(_Proxy):
     def __next__(self) -> Any:
         return self._watch(next, self._target)
 
-    def __enter__(self) -> "_Cursor":
+    def __enter__(self) -> _Cursor:
         if not hasattr(self._target, "__enter__"):
             raise TypeError(f"{self._target!r} does not support the context manager protocol")
         self._target.__enter__()
@@ -252,7 +252,7 @@ class _ReusableCursor(_Cursor):
         object.__setattr__(self, "_spare", spare)
 
     @property
-    def connection(self) -> "_Connection | None":
+    def connection(self) -> _Connection | None:
         self._spare.close()
         return super().connection
 
@@ -301,7 +301,7 @@ class _Connection(_Proxy):
     def _cursor(self, cursor: Callable[..., Any], /, *arguments: Any, **named: Any) -> _Cursor:
         return _Cursor(self._while_open(cursor, *arguments, **named), self._guard, self)
 
-    def _open_blob(self, blobopen: Callable[..., Any], /, *arguments: Any, **named: Any) -> "_Blob":
+    def _open_blob(self, blobopen: Callable[..., Any], /, *arguments: Any, **named: Any) -> _Blob:
         blob = self._while_open(blobopen, *arguments, **named)
         self._guard.close_at_end(blob)
         return _Blob(blob, self._guard)
@@ -316,7 +316,7 @@ class _Connection(_Proxy):
 class _Blob(Streaming):
     """A blob of `sqlite3`, which works only on the thread of its connection."""
 
-    def __enter__(self) -> "_Blob":
+    def __enter__(self) -> _Blob:
         self._guard.waiting(self._target.__enter__)
         return self
 

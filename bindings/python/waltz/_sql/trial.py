@@ -9,16 +9,16 @@ from .._execution.loan import POLL_INTERVAL, Loan
 from .._native import Object, Transaction
 from .._support.tracing import applying
 from .drivers import SQLITE_FILES, interrupt_sqlite, shut_down, sqlite_file_of
-from .lease import L
+from .lease import Lease
 from .operation import Operation, Options
 from .relay import Relay
 from .watchdog import Interruption
 
-Wait = Callable[[Object], list[Any]]
+type Wait = Callable[[Object], list[Any]]
 """Makes the call "wait" of a native operation, which returns the next step after a decision or an append."""
 
 
-class TrialOperation(Operation[L]):
+class TrialOperation[L: Lease](Operation[L]):
     _loan: Loan
     """The loan of the latest decision."""
 

@@ -13,7 +13,7 @@ import os
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from .._errors import Closed, TimedOut
 from .._execution.caller import current_caller
@@ -23,8 +23,7 @@ from .attempts import Attempt, Unclaimed
 from .drivers import NoConnection, shut_down
 from .runtime import Runtime, unpatched
 
-T = TypeVar("T")
-Interruption = Callable[[], Exception | None]
+type Interruption = Callable[[], Exception | None]
 
 logger = logging.getLogger("waltz")
 
@@ -37,7 +36,7 @@ _GRACE = 0.2
 # Closing a client lets its running callbacks finish, unless one of their waits takes this long.
 _GRACE_AFTER_CLOSE = 2
 
-_current: contextvars.ContextVar["Watch | None"] = contextvars.ContextVar("waltz_watch", default=None)
+_current: contextvars.ContextVar[Watch | None] = contextvars.ContextVar("waltz_watch", default=None)
 
 
 class Watch:
@@ -167,7 +166,9 @@ class Watch:
             self._leaves_queue_at = math.inf
             self.begin_wait()
 
-    def detached(self, take: Callable[[], T], put_back: Callable[[T], object], unclaimed: Unclaimed | None = None) -> T:
+    def detached[T](
+        self, take: Callable[[], T], put_back: Callable[[T], object], unclaimed: Unclaimed | None = None
+    ) -> T:
         """Calls `take` on a helper thread. If the wait is ended first, the result goes to `unclaimed` or `put_back`."""
 
         def unwatched() -> T:
@@ -310,7 +311,7 @@ def current_watch() -> Watch | None:
     return _current.get()
 
 
-def connecting(connect: Callable[[], T], driver_of: Callable[[T], object] = lambda opened: opened) -> T:
+def connecting[T](connect: Callable[[], T], driver_of: Callable[[T], object] = lambda opened: opened) -> T:
     """Opens a connection within the current wait, and watches it from then on. `connect` may run on another thread."""
     if (watch := _current.get()) is None or not watch.is_active:
         return connect()

@@ -11,7 +11,7 @@ from .._native import Object, library
 from .._support.process import PerProcess
 from .drivers import text_of
 
-Query = Callable[[str], Iterable[Iterable[Any]]]
+type Query = Callable[[str], Iterable[Iterable[Any]]]
 
 # A task or a worker that starts in a block of `bypass_log` copies the context, and may outlive the block.
 _end_of_bypass: contextvars.ContextVar[threading.Event | None] = contextvars.ContextVar("waltz_bypass", default=None)

@@ -3,8 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Sequence
-from types import UnionType
-from typing import Annotated, Any, NamedTuple, Protocol, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, NamedTuple, Protocol, TypeAliasType, TypeVar, Union, get_args, get_origin
 
 from .._errors import message_of
 from .._native import library
@@ -66,24 +65,23 @@ def _declared_change(cls: Any) -> Any:
             bases = vars(origin).get("__orig_bases__", ())
             parameters = vars(origin).get("__parameters__") or [it for one in bases for it in _variables(one)]
             given = dict(zip(dict.fromkeys(parameters), arguments, strict=False))
-            values = tuple(given.get(it, Any) for it in variables)
+            values = tuple(given.get(it, it.__default__ if it.has_default() else Any) for it in variables)
             found = values[0] if isinstance(found, TypeVar) else found[values]
         if found is not Any:
             return found
     return Any
 
 
-def _variables(annotation: object) -> tuple[object, ...]:
+def _variables(annotation: object) -> tuple[TypeVar, ...]:
     return (annotation,) if isinstance(annotation, TypeVar) else getattr(annotation, "__parameters__", ())
 
 
 def _members(annotation: Any) -> list[Any]:
-    if get_origin(annotation) in (Union, UnionType):
+    if get_origin(annotation) is Union:
         return list(dict.fromkeys(member for part in get_args(annotation) for member in _members(part)))
     if get_origin(annotation) is Annotated:
         return _members(get_args(annotation)[0])
-    # The statement `type` creates these.
-    return _members(annotation.__value__) if type(annotation).__name__ == "TypeAliasType" else [annotation]
+    return _members(annotation.__value__) if isinstance(annotation, TypeAliasType) else [annotation]
 
 
 def _require_no_loss(data: bytes, again: bytes, retired: Sequence[str], reread: Callable[[bytes], bytes]) -> None:
@@ -166,7 +164,7 @@ class _Form(NamedTuple):
     convert: Callable[[Any], Any] | None
 
     @staticmethod
-    def of(name: str, declared: Any, convert: Callable[[Any], Any] | None) -> "_Form":
+    def of(name: str, declared: Any, convert: Callable[[Any], Any] | None) -> _Form:
         prefix = b"{%b:" % entity_format.encode(name) if name else b""
         retired = [f"{name}.{path}" if name else path for path in declaration_of(declared).retired]
         return _Form(name, prefix, TypedJson(declared), retired, convert)

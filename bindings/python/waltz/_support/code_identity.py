@@ -24,7 +24,7 @@ def _process_start() -> float:
     try:
         ticks = int(Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()[19])
         return time.time() - time.clock_gettime(time.CLOCK_BOOTTIME) + ticks / os.sysconf("SC_CLK_TCK")
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return time.time()
 
 
@@ -48,7 +48,7 @@ def _compute(entity_type: type) -> bytes:
             raise _Doubt
         sources = _sources({base.__module__ for base in entity_type.__mro__}, entity_type.__module__)
         parts = [sys.version, sys.flags.optimize, entity_type.__qualname__, _distributions(), sorted(sources.items())]
-    except (_Doubt, OSError, SyntaxError, ValueError):
+    except _Doubt, OSError, SyntaxError, ValueError:
         return os.urandom(16)
     return hashlib.sha256(ascii(parts).encode()).digest()
 

@@ -2,12 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Generic, NamedTuple, TypeVar
-
-C = TypeVar("C")
-C_co = TypeVar("C_co", covariant=True)
-Old = TypeVar("Old")
-Class = TypeVar("Class", bound=type)
+from typing import Any, NamedTuple
 
 _ATTRIBUTE = "__waltz_stored__"
 
@@ -18,7 +13,7 @@ class Declaration(NamedTuple):
     retired: tuple[str, ...] = ()
 
 
-def stored(*, name: str | None = None, version: int = 1, retired: Iterable[str] = ()) -> Callable[[Class], Class]:
+def stored[C: type](*, name: str | None = None, version: int = 1, retired: Iterable[str] = ()) -> Callable[[C], C]:
     """Decorates the class of a change whose stored form is not simply its name and its fields.
 
     `name` replaces the name of the class in the log. A `version` above 1 is appended to the name, as in `Placed.v2`.
@@ -31,7 +26,7 @@ def stored(*, name: str | None = None, version: int = 1, retired: Iterable[str] 
         raise TypeError("`retired` has to be a list of fields, not one string")
     paths = tuple(retired)
 
-    def declare(cls: Class) -> Class:
+    def declare(cls: C) -> C:
         suffix = "" if version == 1 else f".v{version}"
         setattr(cls, _ATTRIBUTE, Declaration((name or cls.__name__) + suffix, paths))
         return cls
@@ -46,16 +41,16 @@ def declaration_of(cls: Any) -> Declaration:
 
 
 @dataclass(frozen=True)
-class Upcast(Generic[C_co]):
+class Upcast[C]:
     """An item of `Entity.upcasts`, created by `upcast` or `upcast_untyped`."""
 
     name: str | None
     """The stored name of the changes that it reads, or `None` if it reads all changes without a known name."""
     old: Any
-    convert: Callable[[Any], C_co | None]
+    convert: Callable[[Any], C | None]
 
 
-def upcast(old: type[Old], convert: Callable[[Old], C], *, name: str | None = None) -> Upcast[C]:
+def upcast[Old, C](old: type[Old], convert: Callable[[Old], C], *, name: str | None = None) -> Upcast[C]:
     """Reads the stored changes of the class `old`, and converts each to a current change or to a later old one.
 
     With `name`, which includes any version, `old` may be any type: `upcast(int, Booked, name="Booked")` reads
@@ -64,7 +59,7 @@ def upcast(old: type[Old], convert: Callable[[Old], C], *, name: str | None = No
     return Upcast(name or declaration_of(old).name, old, convert)
 
 
-def upcast_untyped(old: type[Old], convert: Callable[[Old], C | None]) -> Upcast[C]:
+def upcast_untyped[Old, C](old: type[Old], convert: Callable[[Old], C | None]) -> Upcast[C]:
     """Reads the whole JSON of each change without a known name as `old`, and converts it to a current change.
 
     It also gets the new changes of later releases, so `convert` has to return `None` for a change that it doesn't know.

@@ -6,9 +6,7 @@ would move a mark past a transaction that nobody has applied.
 
 import inspect
 from collections.abc import Coroutine
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 def require_function(function: object, name: str) -> None:
@@ -26,7 +24,7 @@ def require_synchronous(function: object, name: str) -> None:
         raise _awaitable_error(name)
 
 
-def finished(result: T, name: str) -> T:
+def finished[T](result: T, name: str) -> T:
     """Returns what the function `name` returned. Raises `TypeError` if that is an awaitable or a generator."""
     if result is not None:
         if inspect.isawaitable(result):
@@ -53,7 +51,7 @@ async def resolved(result: object) -> Any:
     return result
 
 
-def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
+def run_blocking[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs code that serves both kinds of client, given a blocking client. It needs no loop, as it never suspends."""
     try:
         coroutine.send(None)

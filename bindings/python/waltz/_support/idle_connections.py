@@ -16,7 +16,7 @@ class Shrinkable(Protocol):
     def close_idle(self) -> None: ...
 
 
-_pools: "PerProcess[set[weakref.ref[Shrinkable]]]" = PerProcess(set)
+_pools: PerProcess[set[weakref.ref[Shrinkable]]] = PerProcess(set)
 
 
 def register(pool: Shrinkable) -> None:

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import itertools
-import threading
 from typing import Any
 
 from .._errors import error_of
@@ -19,7 +18,6 @@ class Calls:
     def __init__(self, client: Object, loop: asyncio.AbstractEventLoop) -> None:
         self._client = client
         self._loop = loop
-        self._thread = threading.get_ident()
         self._completions = Completions()
         self._numbers = itertools.count()
         self._futures: dict[int, asyncio.Future[Any]] = {}
@@ -36,9 +34,7 @@ class Calls:
 
     async def ask(self, target: Object, name: str, arguments: tuple[object, ...] = ()) -> Any:
         """Cancelling this withdraws the call."""
-        # This spares most calls `get_running_loop`, which makes a system call before Python 3.12.
-        if threading.get_ident() != self._thread or asyncio.current_task(self._loop) is None:
-            self.check_loop()
+        self.check_loop()
         number = next(self._numbers)
         result = self._completions.add(number, target, name, arguments)
         if result is not ...:

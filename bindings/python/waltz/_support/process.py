@@ -2,20 +2,17 @@
 
 import threading
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 from .._native import ProcessLocal, forks
 
-T = TypeVar("T")
 
-
-class _Slot(Generic[T]):
+class _Slot[T]:
     def __init__(self) -> None:
         self.lock = threading.RLock()
         self.value: ProcessLocal[T] | None = None
 
 
-class PerProcess(Generic[T]):
+class PerProcess[T]:
     """Creates a value on first use in each process. A forked child neither sees nor finalizes its parent's value.
 
     A web application can define its client at import, and each worker connects when it first needs to:

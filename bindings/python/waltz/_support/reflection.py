@@ -8,19 +8,18 @@ import inspect
 import logging
 import re
 import sys
+from annotationlib import Format, call_evaluate_function, get_annotations
 from collections import OrderedDict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set, Sized
 from datetime import datetime
 from decimal import Decimal
 from enum import Enum
 from types import FunctionType, MemberDescriptorType, ModuleType
-from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
-
-T = TypeVar("T")
+from typing import Any, NamedTuple, TypeAliasType, get_args, get_origin, get_type_hints
 
 _SCALARS = frozenset({type(None), bool, int, float, complex, str, bytes, bytearray, range})
 _SINGLETONS = (Enum, type, ModuleType, logging.Logger)
-_BUILTIN_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
+_BUILTIN_COLLECTIONS = (dict, frozendict, list, tuple, set, frozenset, deque)
 _SCALAR_SEQUENCES = (str, bytes, bytearray, range)
 # Libraries keep these for themselves. They differ between equal objects.
 _BOOKKEEPING = frozenset({"__pydantic_fields_set__", "__orig_class__", "_attrs_cached_hash"})
@@ -86,45 +85,40 @@ def is_immutable(value: object) -> bool:
 def has_declared_fields(cls: object) -> bool:
     """Whether it is a dataclass or a pydantic model. It does not import pydantic."""
     model = getattr(sys.modules.get("pydantic.main"), "BaseModel", ())
-    # In Python 3.10, `list[int]` is an instance of `type`, but `issubclass` refuses it.
-    if not isinstance(cls, type) or get_origin(cls) is not None:
-        return False
-    return dataclasses.is_dataclass(cls) or issubclass(cls, model)
+    return isinstance(cls, type) and (dataclasses.is_dataclass(cls) or issubclass(cls, model))
 
 
 def classes_of_fields(cls: type) -> set[type]:
     """Returns the classes in the annotations of a dataclass or a pydantic model, and in those of the nested ones."""
-    found: set[type] = set()
+    found: set[type | TypeAliasType] = set()
     pending: list[Any] = [cls]
     while pending:
         annotation = pending.pop()
         pending.extend(get_args(annotation))
         part = get_origin(annotation) or annotation
-        if isinstance(part, type) and part not in found:
+        if isinstance(part, type | TypeAliasType) and part not in found:
             found.add(part)
-            pending.extend(_field_annotations(part) if has_declared_fields(part) else ())
-    return found - {cls}
+            if isinstance(part, TypeAliasType):
+                pending.append(call_evaluate_function(part.evaluate_value, Format.FORWARDREF))
+            elif has_declared_fields(part):
+                pending.extend(_field_annotations(part))
+    return {it for it in found if isinstance(it, type) and it is not cls}
 
 
 def _field_annotations(cls: Any) -> list[object]:
     if not dataclasses.is_dataclass(cls):
         return [field.annotation for field in cls.model_fields.values()]
     try:
-        hints = get_type_hints(cls)
-    except (NameError, TypeError):
-        # An annotation names a class that is only imported for type checkers, or that is local to a function.
+        # An annotation may name a class that is only imported for type checkers, or that is local to a function.
+        hints = get_type_hints(cls, format=Format.FORWARDREF)
+    except TypeError:
         hints = {}
     return [hints.get(field.name, field.type) for field in dataclasses.fields(cls)]
 
 
 def annotations_of(cls: type) -> dict[str, object]:
-    try:
-        return dict(inspect.get_annotations(cls))
-    except NameError:
-        # From Python 3.14 on, annotations are evaluated only now, and may name types that were not imported.
-        import annotationlib  # type: ignore[import-not-found]
-
-        return dict(annotationlib.get_annotations(cls, format=annotationlib.Format.STRING))
+    """A name that is imported only for type checkers stays a `ForwardRef`."""
+    return get_annotations(cls, format=Format.FORWARDREF)
 
 
 def class_data(cls: type) -> dict[str, object]:
@@ -288,7 +282,8 @@ class _Comparison:
             if found:
                 return found
         # Equality ignores the order of a `dict`, but code that iterates over it does not.
-        if isinstance(value, dict) and any(partner is not key for (_, partner), key in zip(pairs, other, strict=True)):
+        is_dict = isinstance(value, dict | frozendict)
+        if is_dict and any(partner is not key for (_, partner), key in zip(pairs, other, strict=True)):
             self._note_doubt(path, "has its keys in another order")
         return None
 
@@ -345,7 +340,8 @@ def _may_be_cache(cls: type, name: str) -> bool:
 
 
 def _is_hashed_by_value(value: object) -> bool:
-    return not isinstance(value, tuple | frozenset) and _has_own_hash(type(value)) and is_immutable(value)
+    is_container = isinstance(value, tuple | frozenset | frozendict)
+    return not is_container and _has_own_hash(type(value)) and is_immutable(value)
 
 
 def _has_own_hash(cls: type) -> bool:
@@ -408,7 +404,7 @@ def _is_standard_module(name: str) -> bool:
     return name.partition(".")[0] in sys.stdlib_module_names
 
 
-def per_class(function: Callable[[type], T]) -> Callable[[type], T]:
+def per_class[T](function: Callable[[type], T]) -> Callable[[type], T]:
     """Remembers the result for each class."""
     return functools.lru_cache(maxsize=1024)(function)
 

@@ -18,7 +18,7 @@ class Mismatch(NamedTuple):
     """Field names, keys and indices."""
     detail: str
 
-    def within(self, step: object) -> "Mismatch":
+    def within(self, step: object) -> Mismatch:
         return Mismatch((step, *self.path), self.detail)
 
     def describe(self, name: str, whole: str) -> str:
@@ -46,7 +46,7 @@ def mismatch(value: Any, back: Any) -> Mismatch | None:
         return Mismatch((), "would lose its named time zone: convert it to UTC")
     if cls is datetime and value == back and value.utcoffset() == back.utcoffset():
         return None
-    if cls is list or cls is tuple or cls is dict:
+    if cls in (list, tuple, dict, frozendict):
         return _mismatch_of_items(value, back)
     other = reflection.difference(value, back, by_fields=True)
     return other and Mismatch((other.path,) if other.path else (), f"would come back differently: it {other.detail}")
@@ -55,7 +55,7 @@ def mismatch(value: Any, back: Any) -> Mismatch | None:
 def _mismatch_of_items(value: Any, back: Any) -> Mismatch | None:
     if len(value) != len(back):
         return Mismatch((), f"would come back with {len(back)} items instead of {len(value)}")
-    is_dict = type(value) is dict
+    is_dict = isinstance(value, dict | frozendict)
     for index, (own, its) in enumerate(zip(value, back, strict=True)):
         if found := mismatch(own, its):
             return Mismatch((), f"has a key that {found.detail}") if is_dict else found.within(index)
@@ -78,10 +78,10 @@ def _field_names(cls: Any) -> tuple[str, ...] | None:
 def first_unwritable(tree: object, write: Callable[[object], object]) -> Mismatch | None:
     """Finds the first value in nested dictionaries and lists for which `write` raises an exception."""
     for path, value in _nodes(tree):
-        if not isinstance(value, dict | list | tuple):
+        if not isinstance(value, dict | frozendict | list | tuple):
             try:
                 write(value)
-            except (TypeError, ValueError):
+            except TypeError, ValueError:
                 return Mismatch(path, f"has a value of type {type(value).__name__} that JSON can't hold")
     return None
 
@@ -89,7 +89,7 @@ def first_unwritable(tree: object, write: Callable[[object], object]) -> Mismatc
 def first_key_of_another_type(tree: object) -> Mismatch | None:
     """Finds the first dictionary with a key that is no string."""
     for path, value in _nodes(tree):
-        for key in value if isinstance(value, dict) else ():
+        for key in value if isinstance(value, dict | frozendict) else ():
             if not isinstance(key, str):
                 return Mismatch(path, f"has a key that would come back as str instead of {type(key).__name__}")
     return None
@@ -102,7 +102,7 @@ def _nodes(tree: object) -> Iterable[tuple[tuple[object, ...], object]]:
     while pending:
         path, value = pending.pop()
         yield path, value
-        if isinstance(value, dict | list | tuple) and id(value) not in seen:
+        if isinstance(value, dict | frozendict | list | tuple) and id(value) not in seen:
             seen.add(id(value))
-            items = value.items() if isinstance(value, dict) else enumerate(value)
+            items = value.items() if isinstance(value, dict | frozendict) else enumerate(value)
             pending.extend(reversed([((*path, step), item) for step, item in items]))

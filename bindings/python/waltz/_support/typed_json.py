@@ -49,7 +49,7 @@ class TypedJson:
     def encode(self, value: object) -> bytes:
         try:
             return _ENCODER.encode(self._dump(value, by_alias=True, round_trip=True, warnings=False)).encode()
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return self._encode_unusual(value)
 
     def decode(self, data: bytes) -> Any:
@@ -98,7 +98,7 @@ def _decimals(tree: object, parts: object) -> list[int]:
     """Returns the positions of the fractions in `tree` whose counterpart in `parts` is a `Decimal`."""
     if isinstance(tree, _Fraction):
         return [tree.position] if isinstance(parts, Decimal) else []
-    if isinstance(tree, dict) and isinstance(parts, dict):
+    if isinstance(tree, dict) and isinstance(parts, dict | frozendict):
         by_text = {str(key.value if isinstance(key, Enum) else key): part for key, part in parts.items()}
         return [found for key, item in tree.items() for found in _decimals(item, by_text.get(key))]
     if isinstance(tree, list) and isinstance(parts, list | tuple | set | frozenset):
@@ -110,10 +110,10 @@ def _respelled(tree: object, parts: object) -> object:
     """Puts the decimals, times and floats of `parts` back into pydantic's JSON values."""
     if isinstance(parts, Decimal | datetime | float):
         return parts
-    if isinstance(tree, dict) and isinstance(parts, dict) and len(tree) == len(parts):
+    if isinstance(tree, dict) and isinstance(parts, dict | frozendict) and len(tree) == len(parts):
         return {key: _respelled(item, part) for (key, item), part in zip(tree.items(), parts.values(), strict=True)}
     if isinstance(tree, list) and isinstance(parts, list | tuple) and len(tree) == len(parts):
-        return list(map(_respelled, tree, parts))
+        return list(map(_respelled, tree, parts, strict=True))
     return tree
 
 

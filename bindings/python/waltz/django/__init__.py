@@ -1,4 +1,4 @@
-"""Applies the log to a database through Django's ORM, and runs workers. Needs Django 4.2 or later.
+"""Applies the log to a database through Django's ORM, and runs workers. Needs Django 6.1 or later.
 
     INSTALLED_APPS = [..., "waltz.django"]
     WALTZ = {"APPLY": {"paid": "wallet.ledger.apply_paid"}, "OWNED_MODELS": ["wallet"]}

@@ -6,7 +6,7 @@ import dataclasses
 import sys
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from django.db import DEFAULT_DB_ALIAS, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -21,10 +21,7 @@ from .._support.process import PerProcess
 from ._lease import OrmLease, open_connection
 from ._write_guard import VENDORS, is_in_ordinary_admin, required_owned_tables
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Apply = Callable[[Transaction], object]
+type Apply = Callable[[Transaction], object]
 
 DEFAULT_MARKS = "waltz_marks"
 
@@ -57,7 +54,7 @@ class Database(MarksCallbacks[OrmLease]):
         marks: str = DEFAULT_MARKS,
         patience: float = 10,
         pool_size: int = 10,
-        **options: "Unpack[DatabaseOptions]",
+        **options: Unpack[DatabaseOptions],
     ) -> None:
         application = Application(apply, apply_together, options)
         if (vendor := connections[using].vendor) not in VENDORS:
@@ -92,7 +89,7 @@ class Database(MarksCallbacks[OrmLease]):
     def _owned_tables(self) -> tuple[str, ...]:
         return required_owned_tables()
 
-    def _with_pool_for_handlers(self) -> "Database":
+    def _with_pool_for_handlers(self) -> Database:
         """A copy for snapshots. Its pool needs no limit, because each thread of a worker takes one connection."""
         other = copy.copy(self)
         other._limits = dataclasses.replace(self._limits, size=sys.maxsize)

@@ -102,7 +102,7 @@ class OrmLease(Lease):
         if len(self._connection.run_on_commit) > earlier and not self.guard.request_commit():
             del self._connection.run_on_commit[earlier:]
 
-    def borrow(self, guard: LoanGuard) -> "OrmLease":
+    def borrow(self, guard: LoanGuard) -> OrmLease:
         borrowed = OrmLease(self._alias, self._pool, self._apply)
         connection = copy.copy(self._connection)
         connection.run_on_commit = []

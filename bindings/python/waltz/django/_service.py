@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import Unpack
 
 from django.core.signals import setting_changed
 from django.db import connections
@@ -10,8 +10,9 @@ from django.dispatch import receiver
 from django.utils.module_loading import autodiscover_modules
 
 from .._clients.blocking import Client
-from .._clients.declarations import Declarations, H
-from .._clients.entities import E, Entities
+from .._clients.declarations import Declarations
+from .._clients.entities import Entities
+from .._clients.entity import Entity
 from .._clients.recurring import Every, Zone
 from .._clients.vault import Vault
 from .._clients.workers import Handler, Worker, WorkerOptions
@@ -24,11 +25,6 @@ from ._database import refuse_atomic
 from ._process import Process
 from ._settings import database_alias
 from ._write_guard import is_of_waltz
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-T = TypeVar("T")
 
 process = Process()
 declarations = Declarations(["job"], can_await=False)
@@ -43,7 +39,7 @@ def client() -> Client:
     return process.client.get()
 
 
-def entities(
+def entities[E: Entity](
     type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
 ) -> Entities[E]:
     """Returns this process's handle to the entities of one type. `Client.entities` describes the arguments.
@@ -70,7 +66,7 @@ def snapshot(decision: Decision | None = None) -> contextlib.AbstractContextMana
     return process.database.get().snapshot(decision)
 
 
-def submit(
+def submit[T](
     partition: int, decide: Callable[[Decision], T], *, timeout: float | None = None, retries: int | None = None
 ) -> Decided[T]:
     """Like `Client.submit`, but runs `decide` inside a snapshot, so that it can use the ORM as usual."""
@@ -95,7 +91,9 @@ def submit_or_find(partition: int, decide: Callable[[Decision], int | None], *, 
     return id
 
 
-def worker(name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
+def worker[H: Callable[..., object]](
+    name: str, *, snapshot: bool = True, **options: Unpack[WorkerOptions]
+) -> Callable[[H], H]:
     """Declares the decorated function as a worker's handler. Use it in the module `workers` of an installed app.
 
     The handler runs inside a snapshot, as a decision does. With `snapshot=False` it uses Django's own connections, as
@@ -134,7 +132,7 @@ def close() -> None:
         declarations.are_running = False
 
 
-def _deciding_in_snapshot(decide: Callable[[Decision], T]) -> Callable[[Decision], T]:
+def _deciding_in_snapshot[T](decide: Callable[[Decision], T]) -> Callable[[Decision], T]:
     def decide_in_snapshot(decision: Decision) -> T:
         with snapshot(decision):
             return decide(decision)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
@@ -14,8 +14,6 @@ from .._sql.application import ByEvent, Function
 from .._sql.read_model import ReadModel
 from ._database import DEFAULT_MARKS, Database
 from ._write_guard import required_owned_tables
-
-D = TypeVar("D", bound=Database)
 
 _DATABASE_ARGUMENTS = {
     "DATABASE": "using",
@@ -39,7 +37,7 @@ _KEYS = (
 )
 
 
-def configured_database(kind: type[D]) -> D:
+def configured_database[D: Database](kind: type[D]) -> D:
     """Creates the callbacks that the setting describes."""
     return kind(
         configured_apply(), apply_together=configured_apply_together(), marks=marks_table(), **database_arguments()

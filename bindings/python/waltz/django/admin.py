@@ -7,7 +7,6 @@ import functools
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 
-import django
 from django.contrib import admin, messages
 from django.contrib.admin.utils import model_ngettext
 from django.core import checks
@@ -33,8 +32,8 @@ if TYPE_CHECKING:
 else:
     _ModelAdmin = admin.ModelAdmin
 
-Decide = Callable[[Decision, HttpRequest, Any], object]
-Action = Callable[[Any, HttpRequest, "QuerySet[Any]"], None]
+type Decide = Callable[[Decision, HttpRequest, Any], object]
+type Action = Callable[[Any, HttpRequest, QuerySet[Any]], None]
 
 _DECLINED = "The decision has appended nothing, so nothing was changed."
 
@@ -67,7 +66,7 @@ class ModelAdmin(_ModelAdmin):
         return self.partition
 
     def decide_save(
-        self, decision: Decision, request: HttpRequest, obj: Any, form: "ModelForm[Any]", change: bool
+        self, decision: Decision, request: HttpRequest, obj: Any, form: ModelForm[Any], change: bool
     ) -> None:
         """Appends the transaction that adds `obj`, or changes it if `change` is true.
 
@@ -158,7 +157,7 @@ class ModelAdmin(_ModelAdmin):
         rejection = vars(request).get("waltz_rejection")
         return form if rejection is None else _with_error(form, rejection)
 
-    def save_model(self, request: HttpRequest, obj: Any, form: "ModelForm[Any]", change: bool) -> None:
+    def save_model(self, request: HttpRequest, obj: Any, form: ModelForm[Any], change: bool) -> None:
         def decide(decision: Decision) -> None:
             self.decide_save(decision, request, obj, form, change)
             if obj.pk is None:
@@ -171,7 +170,7 @@ class ModelAdmin(_ModelAdmin):
         if not has_appended and (form.has_changed() or not change):
             raise _Rejected(ValidationError(_DECLINED))
 
-    def save_related(self, request: HttpRequest, form: "ModelForm[Any]", formsets: Any, change: bool) -> None:
+    def save_related(self, request: HttpRequest, form: ModelForm[Any], formsets: Any, change: bool) -> None:
         """Leaves the many-to-many fields to `decide_save`."""
         for formset in formsets:
             self.save_formset(request, form, formset, change=change)
@@ -179,27 +178,17 @@ class ModelAdmin(_ModelAdmin):
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         self._decide_each(request, [obj], self.decide_delete, self._log_deleted)
 
-    def delete_queryset(self, request: HttpRequest, queryset: "QuerySet[Any]") -> None:
+    def delete_queryset(self, request: HttpRequest, queryset: QuerySet[Any]) -> None:
         self._decide_each(request, queryset, self.decide_delete, self._log_deleted)
 
     # Django adds a deletion to the history before it happens, and relies on a rollback if it is refused.
-    if django.VERSION >= (5, 1):
+    def log_deletions(self, request: HttpRequest, queryset: Any) -> Any:
+        return []
 
-        def log_deletions(self, request: HttpRequest, queryset: Any) -> Any:
-            return []
-
-        def _log_deleted(self, request: HttpRequest, obj: Any) -> None:
-            # Django's own view passes a list too.
-            objects: Any = [obj]
-            super().log_deletions(request, objects)
-
-    else:
-
-        def log_deletion(self, request: HttpRequest, obj: Any, object_repr: str) -> Any:
-            return None
-
-        def _log_deleted(self, request: HttpRequest, obj: Any) -> None:
-            super().log_deletion(request, obj, str(obj))  # type: ignore[misc]
+    def _log_deleted(self, request: HttpRequest, obj: Any) -> None:
+        # Django's own view passes a list too.
+        objects: Any = [obj]
+        super().log_deletions(request, objects)
 
     def _decide_each(
         self, request: HttpRequest, objects: Iterable[Model], decide: Decide, log: Callable[[HttpRequest, Any], object]
@@ -258,7 +247,7 @@ def action(
         name = description or decide.__name__.replace("_", " ").capitalize()
 
         @functools.wraps(decide)
-        def run(model_admin: ModelAdmin, request: HttpRequest, queryset: "QuerySet[Any]") -> None:
+        def run(model_admin: ModelAdmin, request: HttpRequest, queryset: QuerySet[Any]) -> None:
             log = functools.partial(model_admin.log_change, message=str(name))
             done = model_admin._decide_each(request, queryset, functools.partial(decide, model_admin), log)
             objects = model_ngettext(model_admin.opts, done)

@@ -9,11 +9,11 @@ import contextlib
 import copy
 import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from sqlalchemy import Table
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncEngine, AsyncSession
-from sqlalchemy.util import await_only, greenlet_spawn
+from sqlalchemy.util import await_, greenlet_spawn
 
 from .._execution.callbacks import DatabaseCallbacks
 from .._execution.decision import Decision
@@ -30,10 +30,7 @@ from ._pools import pools_for
 from ._runtime import AsyncioRuntime
 from ._write_guard import OwnedTable
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Apply = Callable[[Transaction, AsyncSession], Awaitable[object]]
+type Apply = Callable[[Transaction, AsyncSession], Awaitable[object]]
 
 
 class AsyncDatabase(DatabaseCallbacks):
@@ -52,7 +49,7 @@ class AsyncDatabase(DatabaseCallbacks):
         sessions: Callable[..., AsyncSession] | None = None,
         patience: float = 10,
         owned_tables: Iterable[OwnedTable] = (),
-        **options: "Unpack[DatabaseOptions]",
+        **options: Unpack[DatabaseOptions],
     ) -> None:
         if not isinstance(engine, AsyncEngine):
             raise TypeError(f"`AsyncDatabase` needs an `AsyncEngine`, not {engine!r}; otherwise use `Database`")
@@ -112,7 +109,7 @@ class AsyncDatabase(DatabaseCallbacks):
 
     async def _run_trial(self, trial: Object, calls: Calls | None) -> None:
         assert calls is not None
-        await greenlet_spawn(self._marks.run_trial, trial, lambda operation: await_only(calls.ask(operation, "wait")))
+        await greenlet_spawn(self._marks.run_trial, trial, lambda operation: await_(calls.ask(operation, "wait")))
 
     async def follow(self, partition: int, log: str, former: Position | None) -> None:
         await greenlet_spawn(self._marks.follow, partition, log, former)
@@ -123,7 +120,7 @@ class AsyncDatabase(DatabaseCallbacks):
     async def apply_some(self, ready: Sequence[Transaction]) -> int:
         return await greenlet_spawn(self._marks.apply_some, ready)
 
-    def _with_own_pool(self) -> "AsyncDatabase":
+    def _with_own_pool(self) -> AsyncDatabase:
         """A copy whose snapshots don't compete with these for connections."""
         other = copy.copy(self)
         engine = self._engine.sync_engine
@@ -133,7 +130,7 @@ class AsyncDatabase(DatabaseCallbacks):
 
     def _apply_on(self, transaction: Applied, lease: SessionLease) -> None:
         with self._session(lease) as session:
-            await_only(self._await_apply(transaction, session))
+            await_(self._await_apply(transaction, session))
 
     async def _await_apply(self, transaction: Applied, session: AsyncSession) -> None:
         applying = self._apply(transaction, session)

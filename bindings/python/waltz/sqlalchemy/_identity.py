@@ -27,7 +27,7 @@ class Relation(NamedTuple):
 
 
 # Copies of an engine share its `Dialect`.
-_relations: "weakref.WeakKeyDictionary[Dialect, weakref.WeakKeyDictionary[Dialect, Relation]]"
+_relations: weakref.WeakKeyDictionary[Dialect, weakref.WeakKeyDictionary[Dialect, Relation]]
 _relations = weakref.WeakKeyDictionary()
 
 

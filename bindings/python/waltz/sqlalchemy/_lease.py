@@ -15,7 +15,7 @@ from typing import Any
 from sqlalchemy import Connection, Engine, Pool, PoolProxiedConnection, RootTransaction, Table, event, exc
 from sqlalchemy.engine import ExceptionContext
 from sqlalchemy.orm import Session, SessionTransaction
-from sqlalchemy.util import await_only
+from sqlalchemy.util import await_
 
 from .._errors import DatabaseError
 from .._sql.application import Application
@@ -31,16 +31,16 @@ from ._identity import DIALECTS, relation
 from ._pools import Pools, copy_pool
 from ._write_guard import OwnedTable, declare, refuse_bypass, table_names
 
-Apply = Callable[[Applied, "SessionLease"], None]
+type Apply = Callable[[Applied, SessionLease], None]
 
 SESSION_OPTIONS: dict[str, Any] = {"join_transaction_mode": "rollback_only"}
 # The limit of `Session.commit`.
 _MOST_FLUSHES = 100
-_applying: contextvars.ContextVar["SessionLease | None"] = contextvars.ContextVar("waltz_applying", default=None)
+_applying: contextvars.ContextVar[SessionLease | None] = contextvars.ContextVar("waltz_applying", default=None)
 
 
 class _LeasedConnection(Connection):
-    lease: "SessionLease | None" = None
+    lease: SessionLease | None = None
     """Set once the application's listeners for the beginning of a transaction have run."""
 
     def close(self) -> None:
@@ -169,7 +169,7 @@ class SessionLease(Lease):
     def _execute_directly(self, sql: str) -> tuple[int, Sequence[Any] | None]:
         in_transaction = self._mode != "autocommit"
         if self._engine.dialect.is_async:
-            return await_only(execute_directly_async(self._driver, sql, in_transaction=in_transaction))
+            return await_(execute_directly_async(self._driver, sql, in_transaction=in_transaction))
         return execute_directly(self._driver, sql, in_transaction=in_transaction)
 
     def apply(self, transaction: Applied) -> None:
@@ -180,7 +180,7 @@ class SessionLease(Lease):
         finally:
             _applying.reset(token)
 
-    def borrow(self, guard: LoanGuard) -> "SessionLease":
+    def borrow(self, guard: LoanGuard) -> SessionLease:
         borrowed = SessionLease(self._engine, self._pools, self._apply)
         connection = copy.copy(self.connection)
         # A new `Connection` would run the listeners for "engine_connect" inside the trial.

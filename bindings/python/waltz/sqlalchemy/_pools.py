@@ -18,7 +18,7 @@ from .._support.process import PerProcess
 from ._runtime import start_task
 
 # For each engine, `forks()` in the process that created its current pool.
-_owners: "weakref.WeakKeyDictionary[Engine, int]" = weakref.WeakKeyDictionary()
+_owners: weakref.WeakKeyDictionary[Engine, int] = weakref.WeakKeyDictionary()
 # Finalizing an inherited connection can end the parent's database session. A child never frees this list.
 _inherited: list[Pool] = []
 _keeps_inherited = ProcessLocal(_inherited)

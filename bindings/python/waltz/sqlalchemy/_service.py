@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable, Iterable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Unpack
 
 from sqlalchemy import Engine
 from sqlalchemy.ext.asyncio import AsyncEngine, AsyncSession
@@ -12,8 +12,9 @@ from sqlalchemy.orm import Session
 
 from .._clients.asynchronous import AsyncClient, connect_async
 from .._clients.blocking import Client, connect
-from .._clients.declarations import Declarations, H
-from .._clients.entities import AsyncEntities, E, Entities
+from .._clients.declarations import Declarations
+from .._clients.entities import AsyncEntities, Entities
+from .._clients.entity import Entity
 from .._clients.progress import RebuildProgress
 from .._clients.recurring import Every, Zone
 from .._clients.replay import OnProgress, replay, replay_arguments, replay_async
@@ -28,14 +29,8 @@ from ._async import AsyncDatabase
 from ._pools import pools_for
 from ._sync import Database
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
-T = TypeVar("T")
-C = TypeVar("C", Client, AsyncClient)
-
-
-class _Service(Generic[C]):
+class _Service[C: (Client, AsyncClient)]:
     def __init__(
         self, engine: Engine | AsyncEngine, keys: Engine | KeyStore | None, workers: Iterable[str] | None, settings: Any
     ) -> None:
@@ -48,7 +43,9 @@ class _Service(Generic[C]):
         self._client: C | None = None
         self._handles: dict[Hashable, Any] = {}
 
-    def worker(self, name: str, *, snapshot: bool = True, **options: "Unpack[WorkerOptions]") -> Callable[[H], H]:
+    def worker[H: Callable[..., object]](
+        self, name: str, *, snapshot: bool = True, **options: Unpack[WorkerOptions]
+    ) -> Callable[[H], H]:
         """Declares the decorated function as a worker's handler, and returns it unchanged.
 
         The handler gets the job and the session of a snapshot, or with `snapshot=False` only the job.
@@ -64,7 +61,7 @@ class _Service(Generic[C]):
             raise Closed("the Waltz service is not running: pass its `lifespan` to the application, or use `with`")
         return self._client
 
-    def _handle(
+    def _handle[E: Entity](
         self, client: C, type: type[E], partitions: int, capacity: int | None, snapshots: bool | int | None
     ) -> Any:
         # `True` equals the version 1. The client is in the key, because a call may race with a restart.
@@ -130,14 +127,14 @@ class Service(_Service[Client]):
         """Decisions, handlers and `apply` may all use it."""
         return Vault(self.client, self._required_keys())
 
-    def entities(
+    def entities[E: Entity](
         self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> Entities[E]:
         """Like `Client.entities`, but returns the same handle for the same arguments while the service runs."""
         handle: Entities[E] = self._handle(self.client, type, partitions, capacity, snapshots)
         return handle
 
-    def submit(
+    def submit[T](
         self,
         partition: int,
         decide: Callable[[Decision, Session], T],
@@ -148,7 +145,7 @@ class Service(_Service[Client]):
         """Like `Client.submit`, but `decide` also gets the session of a snapshot."""
         return self.client.submit(partition, self._deciding(decide), timeout=timeout, retries=retries)
 
-    def _deciding(self, decide: Callable[[Decision, Session], T]) -> Callable[[Decision], T]:
+    def _deciding[T](self, decide: Callable[[Decision, Session], T]) -> Callable[[Decision], T]:
         def decide_in_snapshot(decision: Decision) -> T:
             with self.database.snapshot(decision) as session:
                 return decide(decision, session)
@@ -182,7 +179,7 @@ class Service(_Service[Client]):
             self._client = opened.enter_context(connect(**self._settings_for_vault()))
             return replay(self.database, adopt=adopt, progress=progress, **replay_arguments(self.settings))
 
-    def __enter__(self) -> "Service":
+    def __enter__(self) -> Service:
         self.start()
         return self
 
@@ -238,14 +235,14 @@ class AsyncService(_Service[AsyncClient]):
         """Decisions, handlers and `apply` may all use it."""
         return AsyncVault(self.client, self._required_keys())
 
-    def entities(
+    def entities[E: Entity](
         self, type: type[E], partitions: int, *, capacity: int | None = None, snapshots: bool | int | None = None
     ) -> AsyncEntities[E]:
         """Like `Client.entities`, but returns the same handle for the same arguments while the service runs."""
         handle: AsyncEntities[E] = self._handle(self.client, type, partitions, capacity, snapshots)
         return handle
 
-    async def submit(
+    async def submit[T](
         self,
         partition: int,
         decide: Callable[[Decision, AsyncSession], Awaitable[T]],
@@ -256,7 +253,9 @@ class AsyncService(_Service[AsyncClient]):
         """Like `AsyncClient.submit`, but `decide` also gets the session of a snapshot."""
         return await self.client.submit(partition, self._deciding(decide), timeout=timeout, retries=retries)
 
-    def _deciding(self, decide: Callable[[Decision, AsyncSession], Awaitable[T]]) -> Callable[[Decision], Awaitable[T]]:
+    def _deciding[T](
+        self, decide: Callable[[Decision, AsyncSession], Awaitable[T]]
+    ) -> Callable[[Decision], Awaitable[T]]:
         async def decide_in_snapshot(decision: Decision) -> T:
             async with self.database.snapshot(decision) as session:
                 value: T = await resolved(decide(decision, session))

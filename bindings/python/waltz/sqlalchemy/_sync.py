@@ -3,7 +3,7 @@
 import contextlib
 import copy
 from collections.abc import Callable, Iterable, Iterator
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from sqlalchemy import Engine, Table
 from sqlalchemy.orm import Session
@@ -19,10 +19,7 @@ from ._lease import SESSION_OPTIONS, SessionLease, new_marks
 from ._pools import pools_for
 from ._write_guard import OwnedTable
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-Apply = Callable[[Transaction, Session], object]
+type Apply = Callable[[Transaction, Session], object]
 
 
 class Database(MarksCallbacks[SessionLease]):
@@ -58,7 +55,7 @@ class Database(MarksCallbacks[SessionLease]):
         sessions: Callable[..., Session] | None = None,
         patience: float = 10,
         owned_tables: Iterable[OwnedTable] = (),
-        **options: "Unpack[DatabaseOptions]",
+        **options: Unpack[DatabaseOptions],
     ) -> None:
         if not isinstance(engine, Engine) or engine.dialect.is_async:
             raise TypeError(f"`Database` needs a synchronous `Engine`, not {engine!r}; for asyncio use `AsyncDatabase`")
@@ -87,7 +84,7 @@ class Database(MarksCallbacks[SessionLease]):
         self._marks.close()
         self._pools.get().clear()
 
-    def _with_own_pool(self) -> "Database":
+    def _with_own_pool(self) -> Database:
         """A copy whose snapshots don't compete with these for connections."""
         other = copy.copy(self)
         engine = self._engine

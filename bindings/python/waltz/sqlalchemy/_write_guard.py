@@ -12,13 +12,13 @@ from .._sql.write_guard import WriteGuard
 from .._support.stack import is_called_from
 from ._identity import DIALECTS, query_separately, relation
 
-OwnedTable = str | Table | type
+type OwnedTable = str | Table | type
 
 
 class _Declaration(NamedTuple):
-    engine: "weakref.ref[Engine]"
+    engine: weakref.ref[Engine]
     tables: list[str]
-    guards: "weakref.WeakKeyDictionary[Dialect, WriteGuard]"
+    guards: weakref.WeakKeyDictionary[Dialect, WriteGuard]
     """Engines may see different schemas, so each has its own foreign keys. Copies of an engine share its `Dialect`."""
 
 

@@ -26,7 +26,7 @@ class Node:
     """The `HOST:PORT` of its HTTP interface, if it has the flag `--http`."""
     listeners: dict[str, str]
     """The `HOST:PORT` of each listener, by the name of its flag."""
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Node:
         self._folder.mkdir(parents=True, exist_ok=True)
         self._start_or_fail()
 
-    def __enter__(self) -> "Node":
+    def __enter__(self) -> Node:
         return self
 
     def __exit__(self, *exception: object) -> None:

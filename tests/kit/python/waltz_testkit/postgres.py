@@ -25,7 +25,7 @@ class Postgres(Daemon):
         has_tcp: bool = False,
         is_durable: bool = False,
         max_connections: int = 200,
-        primary: "Postgres | None" = None,
+        primary: Postgres | None = None,
         follows_primary: bool = False,
     ) -> None:
         super().__init__()
