@@ -29,7 +29,7 @@ async function askText(path, value, { signal, timeout = 60000 } = {}) {
   if (token) headers.Authorization = `Bearer ${token}`;
   if (value) headers['Content-Type'] = 'application/json';
   const request = { method: value ? 'POST' : 'GET', headers, body: value && JSON.stringify(value), cache: 'no-store' };
-  let [answer, text] = [];
+  let answer, text;
   try {
     const signals = [AbortSignal.timeout(timeout), signal].filter(Boolean);
     answer = await fetch(new URL(`.${path}`, document.baseURI), { ...request, signal: AbortSignal.any(signals) });
