@@ -17,6 +17,7 @@ from terminal import Terminal
 
 ROOT = Path(__file__).resolve().parents[2]
 RUST_PROGRAMS = {"cargo", "rustc", "rustup"}
+LIBRARY_KINDS = {"lib", "rlib", "proc-macro"}
 TUTORIAL_CRATES = {"serde", "tempfile", "tokio", "waltz_client", "waltz_sql"}
 
 
@@ -37,7 +38,7 @@ def path_without(programs: set[str], work: Path) -> str:
 
 
 def inherited_variables() -> dict[str, str]:
-    hidden = ("WALTZ_", "PYTHONPATH", "CLASSPATH", "VIRTUAL_ENV", "CARGO_TARGET_DIR", "RUST_BACKTRACE")
+    hidden = ("WALTZ_", "PYTHON", "CLASSPATH", "VIRTUAL_ENV", "CARGO_TARGET_DIR", "RUST_BACKTRACE")
     return {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
 
 
@@ -56,9 +57,13 @@ def flags_for_workspace_crates() -> list[str]:
     # An example gets the same features as the tests, and this one depends on all crates of the tutorial.
     build = ["build", "--quiet", "--workspace", "--locked", "--example=conformance-sqlx", "--message-format=json"]
     messages = subprocess.check_output([os.getenv("CARGO", "cargo"), *build], cwd=ROOT, text=True)
-    flags = [f"-Ldependency={ROOT}/target/debug/deps", "-Cdebuginfo=0"]
+    flags = ["-Cdebuginfo=0"]
     for message in map(json.loads, messages.splitlines()):
-        if message["reason"] == "compiler-artifact" and (name := message["target"]["name"]) in TUTORIAL_CRATES:
+        if message["reason"] != "compiler-artifact" or not LIBRARY_KINDS.intersection(message["target"]["kind"]):
+            continue
+        # Cargo gives each crate a folder of its own, and rustc has to find the indirect dependencies too.
+        flags.append(f"-Ldependency={Path(message['filenames'][0]).parent}")
+        if (name := message["target"]["name"]) in TUTORIAL_CRATES:
             flags += [f"--extern={name}={file}" for file in message["filenames"]]
     return flags
 
@@ -95,7 +100,7 @@ def terminal_with_simulator(work: Path, program: Path) -> Terminal:
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     languages = parser.add_subparsers(dest="language", required=True)
-    for language in ("python", "java", "django", "spring"):
+    for language in ("python", "java", "sql", "django", "spring"):
         languages.add_parser(language).add_argument("packages", type=Path, help="made by deploy/packages/build.sh")
     rust = languages.add_parser("rust")
     rust.add_argument("--git", metavar="URL", help="without it, the workspace's build takes the place of `cargo add`")

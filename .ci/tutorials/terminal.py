@@ -45,7 +45,7 @@ class Terminal:
                     self._run(step)
 
     @contextlib.contextmanager
-    def _shell(self, script: str, stderr: int | None) -> Iterator["subprocess.Popen[str]"]:
+    def _shell(self, script: str, stderr: int | None) -> Iterator[subprocess.Popen[str]]:
         with subprocess.Popen(
             ["bash", "-o", "pipefail", "-c", f"{self._functions}\n{script}", "bash", self._saved_variables],
             cwd=self._variables["PWD"],
@@ -54,7 +54,7 @@ class Terminal:
             stdout=subprocess.PIPE,
             stderr=stderr,
             text=True,
-            preexec_fn=os.setpgrp,
+            process_group=0,
         ) as shell:
             try:
                 yield shell
@@ -62,7 +62,7 @@ class Terminal:
                 if shell.poll() is None:
                     os.killpg(shell.pid, signal.SIGKILL)
 
-    def _wait_until_ready(self, command: Command, node: "subprocess.Popen[str]") -> None:
+    def _wait_until_ready(self, command: Command, node: subprocess.Popen[str]) -> None:
         assert node.stdout is not None
         line = node.stdout.readline() if select.select([node.stdout], [], [], SECONDS_PER_COMMAND)[0] else ""
         self.transcript += line

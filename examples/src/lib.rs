@@ -43,6 +43,7 @@ pub async fn own_log(node: &str, name: &str) -> anyhow::Result<ClientConfig> {
 /// The guide's programs are compiled and run.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide.md")]
+#[doc = include_str!("../../docs/guide-basics.md")]
 #[doc = include_str!("../../docs/guide-entities.md")]
 #[doc = include_str!("../../docs/guide-applying.md")]
 #[doc = include_str!("../../docs/guide-testing.md")]

@@ -8,7 +8,9 @@ use waltz_server::cli::args::Cli;
 
 const GUIDE: &str = concat!(
     include_str!("../../docs/guide.md"),
+    include_str!("../../docs/guide-basics.md"),
     include_str!("../../docs/guide-entities.md"),
+    include_str!("../../docs/guide-evolving-changes.md"),
     include_str!("../../docs/guide-read-models.md"),
     include_str!("../../docs/guide-applying.md"),
     include_str!("../../docs/guide-advanced.md"),
