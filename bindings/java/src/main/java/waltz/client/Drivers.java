@@ -85,7 +85,8 @@ final class Drivers {
             return true;
         } catch (IOException | ReflectiveOperationException | RuntimeException error) {
             Threads.LOG.log(System.Logger.Level.WARNING, "can't close the socket of a MariaDB connection, so its call "
-                + "may stay blocked. Use version 3 of the driver on the class path, or set its socketTimeout", error);
+                + "may stay blocked. Use version 3 or 4 of the driver on the class path, or set its socketTimeout",
+                error);
             return false;
         }
     }

@@ -10,12 +10,10 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
-import java.net.URI;
 import java.nio.file.Path;
 import java.sql.CallableStatement;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
-import java.sql.DriverManager;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLClientInfoException;
@@ -106,20 +104,12 @@ class DatabaseTest extends OnCluster {
 
     @BeforeEach
     void makeDatabase() throws SQLException {
-        String named = System.getenv("WALTZ_TEST_" + kind);
-        assumeTrue(!isServer() || named != null, "no server is named");
-        String url = (kind.equals("H2") ? "jdbc:h2:mem:" : "jdbc:sqlite:") + folder.resolve("test.db");
-        if (named != null) {
-            URI server = URI.create(named);
-            String name = "test_" + UUID.randomUUID().toString().replace("-", "");
-            url = "jdbc:" + (kind.equals("POSTGRES") ? "postgresql" : "mariadb") + "://127.0.0.1:" + server.getPort()
-                + "/%s?user=" + server.getUserInfo();
-            try (Connection first = DriverManager.getConnection(url.formatted(server.getPath().substring(1)))) {
-                column(first, "CREATE DATABASE " + name);
-            }
-            url = url.formatted(name);
-        }
-        pool.setJdbcUrl(kind.equals("H2") ? url + ";DB_CLOSE_DELAY=-1" : url);
+        pool.setJdbcUrl(switch (kind) {
+            case "H2" -> "jdbc:h2:mem:" + folder.resolve("test.db") + ";DB_CLOSE_DELAY=-1";
+            case "POSTGRES" -> OnDatabaseServer.createDatabase("postgresql");
+            case "MARIADB" -> OnDatabaseServer.createDatabase("mariadb");
+            default -> "jdbc:sqlite:" + folder.resolve("test.db");
+        });
         execute("CREATE TABLE applied (part INTEGER, seen INTEGER)");
     }
 

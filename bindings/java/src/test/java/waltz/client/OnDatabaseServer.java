@@ -66,7 +66,9 @@ abstract class OnDatabaseServer extends OnCluster {
         String named = System.getenv(driver.equals("postgresql") ? "WALTZ_TEST_POSTGRES" : "WALTZ_TEST_MARIADB");
         assumeTrue(named != null, "no server is named");
         URI server = URI.create(named);
-        String template = "jdbc:" + driver + "://127.0.0.1:" + server.getPort() + "/%s?user=" + server.getUserInfo();
+        String template = "jdbc:" + driver + "://127.0.0.1:" + server.getPort() + "/%s?user=" + server.getUserInfo()
+            // MariaDB's driver requires TLS by default, and the test server has no certificate.
+            + (driver.equals("mariadb") ? "&sslMode=disable" : "");
         String name = "test_" + UUID.randomUUID().toString().replace("-", "");
         try (Connection connection = DriverManager.getConnection(template.formatted(server.getPath().substring(1)))) {
             execute(connection, "CREATE DATABASE " + name);
