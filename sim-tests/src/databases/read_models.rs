@@ -47,6 +47,8 @@ const KEYS: [[&str; 2]; 4] = [["a1", "a2"], ["b1", "b2"], ["c1", "c2"], ["d1", "
 const CALLERS: usize = 2;
 const ERASURE: &str = "waltz-erased";
 const PERSON: &str = "person";
+/// The number in an event that is only tagged with an entity's key.
+const TAGGED: i64 = 30;
 
 /// An old release can't decode the numbers from here on.
 const NEWER: u32 = 1 << 30;
@@ -336,11 +338,12 @@ impl Instance {
                 self.client.append(partition, erasure.timeout(PAUSE)).detach();
             }
             // Only a decision or a repair can tell the read model whose lock a change without a key has.
+            let is_decided = |row: &Row| row.number >= 0 && row.number != TAGGED;
             let is_known = self
                 .database
                 .changes(partition)
                 .iter()
-                .any(|row| row.key == key && row.number >= 0);
+                .any(|row| row.key == key && is_decided(row));
             let lock = PartitionLocalLock::keyed(Numbers::KIND, key);
             let tag = format!("{}={key}", Numbers::KIND).parse().expect("it names a lock");
             let mistake = match random.bits() % 4 {
@@ -348,7 +351,7 @@ impl Instance {
                     AppendRequest::new("-1").label("key.0", key).append_lock(lock)
                 }
                 1 if is_known => AppendRequest::new("20").append_lock(lock),
-                2 => AppendRequest::new("30").tag(LockKind::Append, &tag),
+                2 => AppendRequest::new(TAGGED.to_string()).tag(LockKind::Append, &tag),
                 _ => AppendRequest::new("{cents: 20}").label("key.0", key).append_lock(lock),
             };
             self.client.append(partition, mistake.timeout(PAUSE)).detach();

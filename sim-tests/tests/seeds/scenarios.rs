@@ -283,6 +283,11 @@ fn a_log_exists_as_requested_if_the_coordinator_changes_during_its_creation() {
 }
 
 #[test]
+fn a_tagged_event_does_not_tell_a_read_model_the_key_of_a_lock() {
+    assert_passes("read-models", 1, 756_890_381..756_890_382);
+}
+
+#[test]
 fn clients_never_mix_up_histories_after_forced_recoveries_and_restores() {
     assert_passes("disasters", 1, 0..40);
 }
