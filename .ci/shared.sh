@@ -71,18 +71,6 @@ need_tracking_pgbouncer() {
   )
 }
 
-need_jdk_with_virtual_threads() {
-  if [ -n "${WALTZ_TEST_JDK:-}" ] || grep -qsE '^JAVA_VERSION="(2[1-9]|[3-9][0-9])' /usr/lib/jvm/*/release; then
-    return
-  fi
-  if command -v micromamba >/dev/null; then
-    export WALTZ_TEST_JDK=$PWD/target/conda/jdk
-    [ -x "$WALTZ_TEST_JDK/bin/java" ] || conda_install jdk 'openjdk>=21'
-  else
-    debian_install openjdk-21-jre-headless
-  fi
-}
-
 # Sets WALTZ_TEST_PROGRAM to the absolute path of a release build of `waltz`. Builds one unless the variable names it.
 need_release_program() {
   [ -n "${WALTZ_TEST_PROGRAM:-}" ] || cargo build --release --locked -p waltz-server

@@ -217,7 +217,7 @@ impl Operator {
 
     /// Looks after lost and suspect replicas for as long as the run lasts.
     pub(crate) async fn look_after(&self) {
-        for look in 1.. {
+        for look in 1..=u32::MAX {
             sleep(LOOK_EVERY).await;
             if look % LOOKS_AT_SUSPECTS == 0 {
                 self.replace_suspects();

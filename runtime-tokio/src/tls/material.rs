@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use rustls::crypto::ring;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -58,7 +58,7 @@ impl Material {
             }
             _ => None,
         };
-        let client = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let client = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has the default versions")
             .with_root_certificates(roots.clone());
@@ -86,7 +86,7 @@ impl Material {
         roots: Arc<RootCertStore>,
     ) -> Result<rustls::ConfigBuilder<ServerConfig, rustls::server::WantsServerCert>, TlsError>
     {
-        let provider = Arc::new(ring::default_provider());
+        let provider = provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
         let verifier = match clients {
             ClientCertificates::Required => verifier,
@@ -160,4 +160,9 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
         reason: error.to_string(),
     })?;
     Ok(text.lines().flat_map(|line| [line.trim(), "\n"]).collect::<String>().into())
+}
+
+#[expect(deprecated, reason = "the post-quantum provider needs a long build of aws-lc")]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }

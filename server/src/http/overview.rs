@@ -275,7 +275,7 @@ impl<'a> Partition<'a> {
 
 impl<'a> Replica<'a> {
     fn of(line: &'a ReplicaLine, lag_seconds: Option<f64>) -> Self {
-        let state = Some(line.state.as_str()).filter(|_| !line.has_joined());
+        let state = (!line.has_joined()).then_some(line.state.as_str());
         Self { node: line.node, state, lag: line.lag, lag_seconds, damaged: line.damaged }
     }
 }

@@ -290,7 +290,7 @@ impl<E> Session<E> {
         {
             return Ok(Attempt::AppliedElsewhere(count));
         }
-        let from = Some(layout.encode(first)).filter(|_| !planted.has(MarksBug::ClaimAnyMark));
+        let from = (!planted.has(MarksBug::ClaimAnyMark)).then_some(layout.encode(first));
         let log = self.followed(partition).filter(|_| layout == Layout::Current);
         match self.claim(layout, partition, from, claim, log).await {
             Ok(true) => {}

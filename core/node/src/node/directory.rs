@@ -123,8 +123,8 @@ impl Body {
         kept_for.extend(self.entity_trim_limit(partition));
         let hold = directory.terms().archive_hold();
         let archived = directory.consumed(partition).find(|(name, _)| *name == hold);
-        let archived = Some(archived.map_or(Mark::NONE, |(_, mark)| mark))
-            .filter(|_| archives && !self.config.planted.has(NodeBug::RecoverWithoutArchive));
+        let archived = (archives && !self.config.planted.has(NodeBug::RecoverWithoutArchive))
+            .then_some(archived.map_or(Mark::NONE, |(_, mark)| mark));
         let instructions = Instructions {
             archived,
             fork: hint.version.fork(),

@@ -222,8 +222,8 @@ fn write_fixed(head: &RecordHead, out: &mut BytesMut) {
     fixed[36..40].copy_from_slice(&head.header.to_le_bytes());
     fixed[40..48].copy_from_slice(&head.req_id.sequence.to_le_bytes());
     fixed[48..56].copy_from_slice(&head.computed_at.count().to_le_bytes());
-    for (count, at) in head.locks.iter().zip(fixed[56..62].chunks_exact_mut(2)) {
-        at.copy_from_slice(&count.to_le_bytes());
+    for (count, at) in head.locks.iter().zip(fixed[56..62].as_chunks_mut().0) {
+        *at = count.to_le_bytes();
     }
     let version = version(head.time.is_some(), head.labels_bytes > 0);
     fixed[62..64].copy_from_slice(&version.to_le_bytes());

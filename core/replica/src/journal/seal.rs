@@ -82,7 +82,7 @@ impl<'a> Seal<'a> {
 
     /// The checksums of the batch's sectors, in order.
     pub(super) fn sectors(&self) -> impl Iterator<Item = u32> + 'a {
-        self.sectors.chunks_exact(4).map(|mut checksum| checksum.get_u32_le())
+        self.sectors.as_chunks().0.iter().copied().map(u32::from_le_bytes)
     }
 }
 

@@ -232,7 +232,7 @@ impl Definitions {
         let field = |data: &[u8], name: &str| {
             let json = serde_json::from_slice::<Value>(data).ok()?;
             let nested = || {
-                let root = Some(&json).filter(|_| self.is_upgraded_at(job.id()))?;
+                let root = self.is_upgraded_at(job.id()).then_some(&json)?;
                 name.split('.').try_fold(root, |object, field| object.get(field))
             };
             match json.get(name).or_else(nested)? {

@@ -61,6 +61,7 @@ pub(super) struct Endpoints {
 
 pub(super) fn http_client() -> anyhow::Result<reqwest::Client> {
     // reqwest wants a TLS provider even for plain HTTP. Another test may have installed it.
+    #[expect(deprecated, reason = "the post-quantum provider needs a long build of aws-lc")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     // A connection for each request spreads the requests over the workers.
     Ok(reqwest::Client::builder().no_proxy().pool_max_idle_per_host(0).build()?)

@@ -136,7 +136,8 @@ pub(crate) fn parse_index(head: &[u8]) -> Result<Vec<Section>, StreamError> {
     }
     let mut sections = Vec::<Section>::new();
     let mut offset = length as u64;
-    for mut entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
+    for entry in index[FIXED_BYTES..].as_chunks::<ENTRY_BYTES>().0 {
+        let mut entry = entry.as_slice();
         let log = LogName {
             partition: PartitionId(entry.get_u32_le()),
             creation: CreationId(entry.get_u64_le()),

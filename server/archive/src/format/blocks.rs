@@ -218,7 +218,7 @@ impl Index {
         let mut records = 0;
         let mut offset = end as u64 + 4;
         let mut left = MAX_OBJECT_BYTES;
-        for entry in index[FIXED_BYTES..].chunks_exact(ENTRY_BYTES) {
+        for entry in index[FIXED_BYTES..].as_chunks::<ENTRY_BYTES>().0 {
             let [held, unpacked, stored, checksum] = [0, 4, 8, 12].map(|at| u32_at(entry, at));
             let most = left.min(BLOCK_BYTES + LONGEST_RECORD as usize);
             if held == 0 || unpacked as usize > most || stored as usize > 2 * most {

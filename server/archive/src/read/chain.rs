@@ -203,12 +203,15 @@ impl Chain {
         loop {
             match self.bisect(time).await {
                 Ok(found) => return Ok(found),
-                Err((link, error)) => self.bypass((link, error), link.ids())?,
+                Err(unreadable) => {
+                    let needed = unreadable.0.ids();
+                    self.bypass(*unreadable, needed)?;
+                }
             }
         }
     }
 
-    async fn bisect(&self, at: WallTime) -> Result<(Mark, Option<WallTime>), Unreadable> {
+    async fn bisect(&self, at: WallTime) -> Result<(Mark, Option<WallTime>), Box<Unreadable>> {
         let mut early = 0;
         let mut late = self.objects.links().len();
         while early < late {

@@ -25,6 +25,7 @@ pub(crate) fn connect(
         return Err("it names no bucket".to_owned());
     }
     // One that is there already is as good.
+    #[expect(deprecated, reason = "the post-quantum provider needs a long build of aws-lc")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let setting = |(name, value): (String, String)| {
         let key = name.starts_with("AWS_").then(|| name.to_ascii_lowercase().parse());

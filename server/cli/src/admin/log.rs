@@ -307,7 +307,7 @@ async fn names(args: NamesArgs) -> anyhow::Result<Exit> {
 
 async fn delete(args: DeleteArgs) -> anyhow::Result<Exit> {
     let mut operator = args.change.operator().await?;
-    let archive_timeout = Some(args.archive_timeout).filter(|_| !args.without_archive);
+    let archive_timeout = (!args.without_archive).then_some(args.archive_timeout);
     let exit = match args.cancel {
         true => cancel_deletion(&mut operator, &args.name).await?,
         false => delete_log(&mut operator, &args.name, archive_timeout).await?,

@@ -90,7 +90,7 @@ fn bad_records(entry: &FoundEntry<'_>) -> Option<String> {
         return None;
     };
     // A damaged body is told of with its batch.
-    let body = Some(entry.body).filter(|_| !entry.is_damaged)?;
+    let body = (!entry.is_damaged).then_some(entry.body)?;
     let body = bytes::Bytes::copy_from_slice(body);
     let verified = Run::verify(*session, *first, *count, body);
     verified.err().map(|error| error.to_string())

@@ -34,7 +34,7 @@ pub struct TrimArgs {
     #[arg(long, value_name = "URL")]
     archive: Option<String>,
 
-    /// Allow an archive other than the ones that `waltz archive follow` has registered for the log
+    /// Allow an archive other than the ones that the nodes or `waltz archive follow` write for the log
     #[arg(long, requires = "archive")]
     other_archive: bool,
 

@@ -160,7 +160,7 @@ impl Store {
     fn draw(&self, work: Work, most: u64, random: &mut Random) -> Option<u64> {
         let Work::First = work else { return Some(random.bits() % self.entities) };
         let next = |read| (read < most).then_some(read + 1);
-        let read = self.firsts.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).ok()?;
+        let read = self.firsts.try_update(Ordering::Relaxed, Ordering::Relaxed, next).ok()?;
         Some((u128::from(read) * STRIDE % u128::from(self.entities)) as u64)
     }
 
