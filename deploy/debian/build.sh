@@ -36,7 +36,8 @@ install -Dm644 -t "$tree/usr/share/doc/waltz/docs" "$root"/docs/*.md
 # dpkg-shlibdeps finds the oldest versions of the libraries that have the program's symbols. It insists on this file.
 mkdir "$tree/debian"
 touch "$tree/debian/control"
-libraries=$(cd "$tree" && dpkg-shlibdeps -O usr/bin/waltz)
+# Debian's own libraries come first: a GCC that was installed from source has a libgcc_s that belongs to no package.
+libraries=$(cd "$tree" && dpkg-shlibdeps -O "-l/usr/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH)" usr/bin/waltz)
 rm -r "$tree/debian"
 
 install -Dm755 -t "$tree/DEBIAN" "$root"/deploy/debian/{postinst,prerm}
