@@ -192,12 +192,12 @@ def test_a_shared_value_is_found_behind_an_alias_and_beside_an_annotation_that_i
     class Cart(waltz.Entity[Paid]):
         kind = "cart"
         share: Fraction | None = None
-        lines: Lines = field(default_factory=list)
+        lines: Lines = field(default_factory=dict)
 
         def apply(self, change):
             pass
 
-    type Lines = list[Line | Fraction | Lines]
+    type Lines = dict[Fraction, Line | Lines]
 
     @dataclass
     class Line:

@@ -171,7 +171,9 @@ def _can_be_copied(value: object) -> bool:
 
 
 def _stable_text(value: object) -> str:
-    """The `repr` of most other objects has their address."""
+    """The `repr` of most other objects has their address. Never change a text: snapshots store their hash."""
+    if value is None:
+        return "NoneType"
     has_value = isinstance(value, Enum) or (_is_atom(value) and _has_own_equality(type(value)) and not callable(value))
     return repr(value) if has_value else type(value).__name__
 
