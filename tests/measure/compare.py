@@ -39,7 +39,7 @@ def one_round(program: Path, server: str, load: list[object]) -> dict[str, float
     else:
         bench, rate = ["append", f"--in-flight={load[0]}", f"--duration={load[1]}s"], "committed_per_second"
     rust = json.loads(run(program, "bench", *bench, f"--server={server}", "--json"))
-    java = ["java", "-cp", CLASSES, "Measure"]
+    java = ["java", "--enable-native-access=ALL-UNNAMED", "-cp", CLASSES, "Measure"]
     python = [sys.executable, HERE / "measure.py"]
     others = {"Java": java, "Python": [*python, "threads"], "asyncio": [*python, "asyncio"]}
     rates = {name: float(run(*command, server, "default", *load)) for name, command in others.items()}

@@ -34,6 +34,8 @@ PARTITIONS = 4
 PURCHASES_IN_A_TURN = 50
 """One customer makes them."""
 WARM_UP_TURNS = {"Python": 1, "Java": 60, "Rust": 1}
+JAVA_OPTIONS = "--enable-native-access=ALL-UNNAMED", "-XX:CompileThresholdScaling=0.1"
+"""The second one shortens the warm-up."""
 
 
 class Shop:
@@ -93,8 +95,7 @@ def started(language: str, given: argparse.Namespace, node: str) -> Iterator[sub
     libraries = os.environ.get("WALTZ_TEST_CLASSPATH", f"{ROOT}/bindings/target/dist/*")
     command = {
         "Python": [sys.executable, f"{given.examples}/tickets.py"],
-        # The flag shortens the warm-up.
-        "Java": ["java", "-XX:CompileThresholdScaling=0.1", "-cp", libraries, f"{given.examples}/Tickets.java"],
+        "Java": ["java", *JAVA_OPTIONS, "-cp", libraries, f"{given.examples}/Tickets.java"],
         "Rust": [str(given.rust), "--commands", f"--node={node}"],
     }[language]
     environment = {**os.environ, "WALTZ_SERVER": node}

@@ -52,8 +52,8 @@ def _python(
 def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hooks: tuple[str, ...] = ()) -> Driver:
     built = _CONSUMERS / "java" / "target"
     classpath = os.environ.get("WALTZ_TEST_CLASSPATH", f"{built}/classes:{built}/dependency/*")
-    options = "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-cp", classpath
-    command = "java", *options, f"conformance.{main}", *arguments
+    options = "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"
+    command = "java", *options, "-cp", classpath, f"conformance.{main}", *arguments
     return Driver(name, command, dialects, reuses_process=True, hooks=hooks, reads=("cursor", "call"))
 
 

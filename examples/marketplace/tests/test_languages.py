@@ -19,7 +19,8 @@ def test_each_language_continues_the_work_of_the_others(tmp_path: Path, provider
     program = os.environ.get("WALTZ_TEST_RUST_MARKETPLACE") or pytest.skip("`bindings/test` names the Rust program")
     with deploy(tmp_path) as site:
         rust = [program, "--node", site.node.address]
-        java = ["java", "-XX:TieredStopAtLevel=1", "-cp", JARS, str(SOURCE / "Marketplace.java")]
+        options = "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1"
+        java = ["java", *options, "-cp", JARS, str(SOURCE / "Marketplace.java")]
 
         def expect(command: list[str], answers: dict[str, str]) -> None:
             output = subprocess.check_output(command, input="\n".join(answers), env=site.variables, text=True)

@@ -108,7 +108,7 @@ def add_options(parser: argparse.ArgumentParser, stacks: Sequence[str]) -> None:
 
 def command_of(stack: str, rust: Path, jvm_flags: Sequence[str] = ()) -> list[str]:
     if main := JVM_STACKS.get(stack):
-        return ["java", *jvm_flags, "-cp", _compile_java(), main]
+        return ["java", "--enable-native-access=ALL-UNNAMED", *jvm_flags, "-cp", _compile_java(), main]
     if script := {"Python": "psycopg_service.py", "Django": "django_service.py"}.get(stack):
         return [sys.executable, str(HERE / script)]
     return [str(rust)]
