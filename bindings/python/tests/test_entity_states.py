@@ -85,6 +85,26 @@ def test_writing_a_snapshot_does_not_modify_the_entity(client) -> None:
     assert len(snapshots(client)) == 1
 
 
+@pytest.mark.parametrize(
+    "fields",
+    ["ae3dafd621ebac25-1a63bea6857a6340", "c85f9f2c7552177d-b53647710ad5841d"],
+    ids=["written on Python 3.11", "written on Python 3.15"],
+)
+def test_a_snapshot_of_0_1_5_with_a_default_of_none_is_used(client, fields) -> None:
+    class Seat(WithVars):
+        holder: str | None = None
+
+        def apply(self, change: Any) -> None:
+            self.holder = change["holder"]
+
+    seats = client.entities(Seat, 1, snapshots=1)
+    change(seats, holder="from the history")
+    labels = {"of": "thing/1/a", "next": str(client.history(0, waltz.Match(["thing"])).mark + 1), "fields": fields}
+    lock = waltz.Lock("waltz-snapshot", "thing/1/a")
+    client.append(0, b'{"holder":"ada"}', event="waltz-snapshot", labels=labels, append_locks=[lock])
+    assert client.entities(Seat, 1, snapshots=1).read("a").holder == "ada"
+
+
 class Account(WithVars):
     def __init__(self) -> None:
         self.balance = 0

@@ -152,6 +152,9 @@ pub trait Model: Send + Sync + 'static {
 
     /// Describes the fields of the state's type and of each type inside the state, with one text for each type. The
     /// order and repetitions don't matter.
+    ///
+    /// A text may end in `"\0formerly\0"` and another spelling of it, which stored snapshots may have. Version 0.1.5
+    /// described a default of `None` differently on Python 3.10 and 3.11.
     fn fields<'a>(&'a self, state: &'a State) -> Called<'a, Vec<String>>;
 
     /// Returns each field of the state with a text that changes whenever anything inside that field is modified.

@@ -61,11 +61,28 @@ impl Scope {
     }
 }
 
+/// Which spelling of the texts of [`Model::fields`] a hash covers.
+#[derive(Clone, Copy)]
+enum Spelling {
+    Current,
+    Former,
+}
+
+impl Spelling {
+    async fn fields(self, model: &dyn Model, state: &State) -> Result<Vec<String>, EntityError> {
+        let spell = |text: &String| match (self, text.split_once("\0formerly\0")) {
+            (Self::Current, Some((it, _))) | (Self::Former, Some((_, it))) => it.to_owned(),
+            (_, None) => text.clone(),
+        };
+        Ok(model.fields(state).await?.iter().map(spell).collect())
+    }
+}
+
 /// The snapshot settings of one entity type.
 pub(super) struct Snapshots {
     scope: Scope,
-    /// See [`Self::type_hash`].
-    type_hash: OnceCell<String>,
+    /// [`Self::type_hash`] in each [`Spelling`].
+    type_hashes: [OnceCell<String>; 2],
     /// The subjects of the warnings that were logged.
     warned: Arc<Mutex<BTreeSet<String>>>,
 }
@@ -135,7 +152,7 @@ impl<'a> Candidates<'a> {
 
 impl Snapshots {
     pub(super) fn new(scope: Scope) -> Self {
-        Self { scope, type_hash: OnceCell::new(), warned: Arc::default() }
+        Self { scope, type_hashes: Default::default(), warned: Arc::default() }
     }
 
     fn name(&self, kind: &Kind, key: &str) -> SnapshotName {
@@ -212,12 +229,14 @@ impl Snapshots {
         last: TransactionId,
         written_for: &str,
     ) -> Result<Option<Restored>, EntityError> {
-        if !written_for.starts_with(self.type_hash(&*kind.model).await?) {
-            return Ok(None);
+        for spelling in [Spelling::Current, Spelling::Former] {
+            if written_for.starts_with(self.type_hash(&*kind.model, spelling).await?) {
+                let Some(restored) = self.restore(kind, snapshot, last).await? else { break };
+                let fields = self.fields_label(&*kind.model, &restored.state, spelling).await?;
+                return Ok((fields == written_for).then_some(restored));
+            }
         }
-        let Some(restored) = self.restore(kind, snapshot, last).await? else { return Ok(None) };
-        let fields = self.fields_label(&*kind.model, &restored.state).await?;
-        Ok((fields == written_for).then_some(restored))
+        Ok(None)
     }
 
     async fn restore(
@@ -258,7 +277,7 @@ impl Snapshots {
             bytes = data.len();
             let restored = kind.model.restore(data.clone()).await?;
             // This comes first, as in a load, because a comparison may fill caches inside the state.
-            let fields = self.fields_label(&*kind.model, &restored).await?;
+            let fields = self.fields_label(&*kind.model, &restored, Spelling::Current).await?;
             if let Some(difference) = kind.model.compare(state, &restored).await? {
                 return Ok(Some(difference));
             }
@@ -284,17 +303,22 @@ impl Snapshots {
     }
 
     /// Identifies the fields of the type, and those of the values inside this state.
-    async fn fields_label(&self, model: &dyn Model, state: &State) -> Result<String, EntityError> {
-        let type_hash = self.type_hash(model).await?;
-        Ok(format!("{type_hash}-{}", hash_of(model.fields(state).await?)))
+    async fn fields_label(
+        &self,
+        model: &dyn Model,
+        state: &State,
+        spelling: Spelling,
+    ) -> Result<String, EntityError> {
+        let type_hash = self.type_hash(model, spelling).await?;
+        Ok(format!("{type_hash}-{}", hash_of(spelling.fields(model, state).await?)))
     }
 
     /// A hash of the initial state's fields and of its snapshot. The snapshot also shows changed initial values, and
     /// the keys of a dictionary that is used as a record.
-    async fn type_hash(&self, model: &dyn Model) -> Result<&str, EntityError> {
+    async fn type_hash(&self, model: &dyn Model, spelling: Spelling) -> Result<&str, EntityError> {
         let compute = || async {
             let initial = model.initial().await?;
-            let mut parts = model.fields(&initial).await?;
+            let mut parts = spelling.fields(model, &initial).await?;
             match model.save(&initial).await {
                 Ok(snapshot) => parts.push(canonical(&snapshot)),
                 // An entity without changes never gets a snapshot, so the application need not support that.
@@ -303,7 +327,7 @@ impl Snapshots {
             }
             Ok(hash_of(parts))
         };
-        self.type_hash.get_or_try_init(compute).await.map(String::as_str)
+        self.type_hashes[spelling as usize].get_or_try_init(compute).await.map(String::as_str)
     }
 
     fn reporter(&self, kind: &Kind) -> Reporter {

@@ -136,9 +136,18 @@ def mutable_defaults(cls: type) -> dict[str, bool]:
 
 
 def describe_defaults(cls: type) -> str:
-    """Returns a text that changes with the defaults of a class, and is the same in each process."""
-    texts = (f"{it.name}={sorted(map(_stable_text, _walk(it.value, into_values=True)))}" for it in _defaults(cls))
-    return ascii(sorted(texts))
+    """Returns a text that changes with the defaults of a class, and is the same in each process.
+
+    Its second spelling is in the snapshots that 0.1.5 has written on Python 3.10 and 3.11. See `Model::fields`.
+    """
+
+    def describe(none: str) -> str:
+        def texts(value: object) -> list[str]:
+            return sorted(none if it is None else _stable_text(it) for it in _walk(value, into_values=True))
+
+        return ascii(sorted(f"{it.name}={texts(it.value)}" for it in _defaults(cls)))
+
+    return f"{describe('None')}\0formerly\0{describe('NoneType')}"
 
 
 class _Default(NamedTuple):
@@ -172,8 +181,6 @@ def _can_be_copied(value: object) -> bool:
 
 def _stable_text(value: object) -> str:
     """The `repr` of most other objects has their address. Never change a text: snapshots store their hash."""
-    if value is None:
-        return "NoneType"
     has_value = isinstance(value, Enum) or (_is_atom(value) and _has_own_equality(type(value)) and not callable(value))
     return repr(value) if has_value else type(value).__name__
 
