@@ -94,7 +94,7 @@ pub enum SubmitError {
     /// The partition is not among this client's configured partitions, or does not exist. See
     /// [`Client::set_partitions`](crate::Client::set_partitions).
     #[error(
-        "partition {0} is not mounted by this client; if it exists, add it to the client's `partitions` setting"
+        "partition {0} is not mounted by this client. If the log has it, add it to the client's `partitions` setting. Otherwise create the log or the test cluster with more partitions: a new one has only one"
     )]
     NotMounted(PartitionId),
     /// The partition was not mounted in time, is stalled, or has not confirmed a refusal. Also returned if its log is not
@@ -207,7 +207,7 @@ pub enum AppendError {
     /// The partition is not among this client's configured partitions, or does not exist. See
     /// [`Client::set_partitions`](crate::Client::set_partitions).
     #[error(
-        "partition {0} is not mounted by this client; if it exists, add it to the client's `partitions` setting"
+        "partition {0} is not mounted by this client. If the log has it, add it to the client's `partitions` setting. Otherwise create the log or the test cluster with more partitions: a new one has only one"
     )]
     NotMounted(PartitionId),
     /// The record could not be sent in time. Also returned if the partition's log is not the one that the application
