@@ -81,7 +81,7 @@ final class Protocol {
 
     static void waitAt(String gate) {
         emit("waiting", gate);
-        while (new File(gate).exists()) {
+        while (!gate.isEmpty() && new File(gate).exists()) {
             LockSupport.parkNanos(POLL_INTERVAL.toNanos());
         }
     }
