@@ -4,7 +4,7 @@
 //! database. [`reservations`] is a service whose tests (`tests/reservations.rs`) need neither.
 //! [`tickets`] is one that has no database at all. The tests of [`store`] check that its database can be rebuilt.
 //! [`takeover`] is a relay between two logs that continues the work of carriers.
-//! The programming guide (`docs/guide.md`) explains all of them.
+//! The guides in `docs/` explain them.
 
 pub mod reservations;
 pub mod store;

@@ -59,7 +59,16 @@ impl Site {
         let [name, class, rust] = self.example.names();
         let (program, arguments): (PathBuf, &[&str]) = match language {
             "Rust" => (rust.into(), &[]),
-            "Java" => (on_path("java")?, &["-XX:TieredStopAtLevel=1", "-cp", ".:*", class]),
+            "Java" => (
+                on_path("java")?,
+                &[
+                    "-XX:TieredStopAtLevel=1",
+                    "--enable-native-access=ALL-UNNAMED",
+                    "-cp",
+                    ".:*",
+                    class,
+                ],
+            ),
             _ => (self.folder.join("python/bin/python"), &["-m", name]),
         };
         let log = File::options().create(true).append(true).open(self.log(language))?;

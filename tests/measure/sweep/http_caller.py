@@ -44,7 +44,7 @@ class Http:
                 raise RuntimeError("the feed has ended early")
             tail = tail[-32:] + chunk
 
-    def __enter__(self) -> "Http":
+    def __enter__(self) -> Http:
         return self
 
     def __exit__(self, *_) -> None:

@@ -21,7 +21,8 @@ class Java:
         classes = new_folder()
         run(program("javac"), "-cp", jar, "-d", classes, Path(__file__).with_name("Sweep.java"))
         self.command = [program("java"), "-cp", f"{jar}:{classes}", "Sweep", node().address]
-        flags = ["-XX:-UseDynamicNumberOfCompilerThreads", "-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch"]
+        flags = ["--enable-native-access=ALL-UNNAMED"]
+        flags += ["-XX:-UseDynamicNumberOfCompilerThreads", "-Xms512m", "-Xmx512m", "-XX:+AlwaysPreTouch"]
         words = [self.command[0], *flags, *self.command[1:]]
         self.process = start(*words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.warm = set()
