@@ -176,9 +176,10 @@ async fn etcd_refuses_others_with_a_reason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_refuses_others_with_a_reason() {
     waltz_databases::needs!(waltz_databases::CoordinatorKind::ZooKeeper.programs());
+    // On Java 25, ZooKeeper answers a missing certificate with the alert `HandshakeFailure`.
     refuses(
         CoordinatorKind::ZooKeeper,
-        &["Certificate", "certificate"],
+        &["Certificate", "certificate", "HandshakeFailure"],
         "not authorized",
         &["not authorized"],
     )

@@ -9,8 +9,7 @@ use crate::error::ServerError;
 pub type Program = (&'static str, &'static str);
 
 /// Where Debian keeps programs that are not on everyone's path, and those for Java.
-const MORE_DIRECTORIES: [&str; 4] =
-    ["/usr/sbin", "/usr/local/sbin", "/usr/local/bin", "/usr/share/java"];
+const MORE_DIRECTORIES: [&str; 3] = ["/usr/sbin", "/usr/local/sbin", "/usr/share/java"];
 
 /// Where Debian keeps PostgreSQL, in a directory for each version.
 const POSTGRES_DIRECTORY: &str = "/usr/lib/postgresql";
