@@ -77,9 +77,10 @@ fn surefire(project: &str, executions: &[&str]) -> Command {
     maven
 }
 
+/// Tests start in the order of their names. This one takes about as long as all others together, so it comes first.
 #[tokio::test]
 #[ignore = "needs a wheel"]
-async fn the_tests_of_python_pass() -> anyhow::Result<()> {
+async fn python_passes_its_tests() -> anyhow::Result<()> {
     let mut pytest = Command::new("pytest");
     pytest.args(["--quiet", "-rs"]).current_dir(root().join("bindings/python"));
     run_suite(pytest).await
