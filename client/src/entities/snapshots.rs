@@ -41,9 +41,9 @@ const LAST_VERSION: u32 = 100;
 
 /// The programs that a snapshot serves.
 pub(super) enum Scope {
-    /// All with this number. The application promises that their `apply` is the same.
+    /// All programs with this version number. The application promises that their `apply` is the same.
     Version(u32),
-    /// Those whose code has this hash.
+    /// The programs whose code has this hash.
     Code(String),
 }
 

@@ -1,4 +1,4 @@
-//! What the tests of entities' refusals, turns, tags, names and types share.
+//! Shared helpers for the tests of entities' refusals, turns, tags, names and types.
 
 use std::convert::Infallible;
 use std::sync::Arc;

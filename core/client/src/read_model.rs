@@ -1,4 +1,4 @@
-//! What the client and a database integration both have to know about a read model of entities.
+//! The events and skipped changes of a read model, which the client and the database integrations share.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! What the machine receives and what it asks for. `E` is the driver's error, which the machine only passes on.
+//! The machine's inputs and outputs. `E` is the driver's error, which the machine only passes on.
 
 use std::sync::Arc;
 use std::time::Duration;

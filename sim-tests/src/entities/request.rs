@@ -1,4 +1,4 @@
-//! What a call asks for, and what it can be answered. Instances and the oracle run the same function for a decision.
+//! The requests of calls, and their possible answers. Instances and the oracle run the same function for a decision.
 
 use std::time::Duration;
 

@@ -56,7 +56,7 @@ struct State {
     calls: ByNumber<CallId, Waiting>,
     /// The store of each handle, and how many entities of unanswered calls it has.
     stores: ByNumber<u64, (Arc<Store>, usize)>,
-    /// Those of the rounds that have no task at the moment.
+    /// The workspaces of the rounds that have no task at the moment.
     workspaces: ByNumber<RoundId, Box<Workspace>>,
     /// Provides the client and the executor. An idle driver has none, because the client owns the driver.
     host: Option<Arc<Store>>,

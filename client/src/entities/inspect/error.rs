@@ -61,7 +61,7 @@ pub enum InspectError {
         entity: EntityId,
         /// The transaction.
         id: TransactionId,
-        /// What is wrong with it, and the remedy.
+        /// A description of the problem and of its remedy.
         reason: String,
     },
     /// The call has failed as a decision would.
