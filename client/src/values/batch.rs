@@ -103,10 +103,10 @@ impl Batch {
     /// # Errors
     /// When the data is not a batch, has an unknown version, or is truncated.
     pub fn read(data: &Bytes) -> Result<Vec<BatchRecord>, BatchError> {
-        let mut rest = data.clone();
-        if rest.len() < PREFIX_BYTES || rest.split_to(MAGIC.len()) != MAGIC[..] {
+        if data.len() < PREFIX_BYTES || !data.starts_with(&MAGIC) {
             return Err(BatchError::NotABatch);
         }
+        let mut rest = data.slice(MAGIC.len()..);
         match rest.get_u32_le() {
             VERSION => {}
             version => return Err(BatchError::Version(version)),

@@ -1,15 +1,90 @@
 //! Shows a transaction's data without Waltz's framing. `waltz feed`, `waltz history` and HTTP all use it.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fmt;
+use std::time::SystemTime;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use humantime::format_rfc3339_micros;
 use serde::Serialize;
 use waltz_client::Transaction;
 use waltz_client::untyped_entities::{Contents, OwnedRecord, Owner};
 use waltz_core::text::escape::Quoted;
+
+use crate::json::Object;
+
+/// A transaction as feeds show it.
+#[derive(Debug)]
+pub struct ShownTransaction<'a> {
+    pub transaction: &'a Transaction,
+    pub has_partition: bool,
+    pub data: Option<Data<'a>>,
+    pub contents: ShownContents,
+}
+
+impl ShownTransaction<'_> {
+    /// Adds its fields to an object, except those that are empty.
+    pub fn write(&self, object: &mut Object<'_>) {
+        let Self { transaction, has_partition, data, contents } = self;
+        if *has_partition {
+            object.value("partition", &transaction.partition().0);
+        }
+        object.value("id", &transaction.id().0);
+        object.value("header", &transaction.header());
+        if let Some(time) = transaction.time() {
+            write_time(time, object);
+        }
+        if transaction.view().is_labelled() {
+            write_labels(transaction, object);
+        }
+        match data {
+            Some(Data::Text(text)) => object.text("data", text),
+            Some(Data::Base64(text)) => object.text("data_base64", text),
+            None => {}
+        }
+        if let Some(records) = &contents.records {
+            object.value("records", records);
+        }
+        if !contents.entities.is_empty() {
+            object.value("entities", &contents.entities);
+        }
+        if let Some(summary) = &contents.summary {
+            object.text("summary", summary);
+        }
+    }
+}
+
+/// Transactions that were committed together have the same time, so each thread keeps the last one that it has formatted.
+fn write_time(time: SystemTime, object: &mut Object<'_>) {
+    thread_local!(static LAST: RefCell<(Option<SystemTime>, String)> = RefCell::default());
+    LAST.with_borrow_mut(|(last, text)| {
+        if last.replace(time) != Some(time) {
+            *text = format_rfc3339_micros(time).to_string();
+        }
+        object.text("time", text);
+    });
+}
+
+fn write_labels(transaction: &Transaction, object: &mut Object<'_>) {
+    if let Some(event) = transaction.event() {
+        object.text("event", event);
+    }
+    let labels = BTreeMap::from_iter(transaction.labels());
+    if !labels.is_empty() {
+        object.value("labels", &labels);
+    }
+    let tags = Vec::from_iter(transaction.tags());
+    if !tags.is_empty() {
+        object.value("tags", &tags);
+    }
+    if let Some(ids) = transaction.group() {
+        object.value("group", &[ids.start().0, ids.end().0]);
+    }
+}
 
 /// The fields that a transaction's JSON gets from its [`Contents`].
 #[derive(Debug, Default, Serialize)]
@@ -73,7 +148,7 @@ pub enum Data<'a> {
 
 impl<'a> Data<'a> {
     pub fn of(data: &'a [u8]) -> Self {
-        std::str::from_utf8(data)
+        simdutf8::basic::from_utf8(data)
             .map_or_else(|_| Self::base64(data), |text| Self::Text(text.into()))
     }
 

@@ -11,6 +11,7 @@ pub mod command;
 pub mod contents;
 pub mod entities;
 pub mod health;
+pub mod json;
 pub mod logs;
 pub mod node;
 pub mod operate;

@@ -324,15 +324,11 @@ impl Printer {
     }
 
     async fn print(&mut self, transaction: &Transaction) -> anyhow::Result<()> {
-        let partition = self.args.all.then_some(transaction.partition().0);
         let data = match self.args.data {
             true => Some(transaction.bytes().await?),
             false => None,
         };
-        let row = Row::of(transaction, partition, data.as_ref());
-        if self.args.server.json {
-            return Ok(self.output.json(&row)?);
-        }
-        Ok(self.output.line(row)?)
+        let row = Row::of(transaction, self.args.all, data.as_ref());
+        Ok(row.print(&mut self.output, self.args.server.json)?)
     }
 }

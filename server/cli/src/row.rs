@@ -1,39 +1,17 @@
 //! Formats a transaction as a text row or as JSON, for `waltz feed` and `waltz disk records`.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::{fmt, io};
 
 use bytes::Bytes;
-use humantime::format_rfc3339_micros;
-use serde::Serialize;
-use waltz_admin::contents::{Data, ShownContents};
+use waltz_admin::command::output::Output;
+use waltz_admin::contents::{Data, ShownContents, ShownTransaction};
 use waltz_client::Transaction;
 use waltz_core::text::escape::Quoted;
 
-/// One transaction.
-#[derive(Debug, Serialize)]
-pub(crate) struct Row<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    partition: Option<u32>,
-    id: u64,
-    header: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    time: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    event: Option<&'a str>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    tags: Vec<&'a str>,
-    /// The first and last id of its atomic group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    group: Option<[u64; 2]>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    labels: BTreeMap<&'a str, &'a str>,
-    #[serde(flatten)]
-    data: Option<Data<'a>>,
-    /// JSON has the records of a batch in addition to its data.
-    #[serde(flatten)]
-    contents: ShownContents,
-}
+/// One transaction. Its JSON has the records of a batch in addition to its data.
+#[derive(Debug)]
+pub(crate) struct Row<'a>(ShownTransaction<'a>);
 
 /// Displays data with its backslashes doubled, so that none looks like the escape of a control character.
 struct Unambiguous<'a>(&'a Data<'a>);
@@ -55,46 +33,55 @@ impl<'a> Row<'a> {
         format!("{partition}{:>12}  {:>10}{data}", "id", "header")
     }
 
-    /// The row of a transaction; with its partition and its data if they are to be shown.
+    /// The row of a transaction, with its data if that is to be shown.
     pub(crate) fn of(
         transaction: &'a Transaction,
-        partition: Option<u32>,
+        has_partition: bool,
         data: Option<&'a Bytes>,
     ) -> Self {
-        Self {
-            partition,
-            id: transaction.id().0,
-            header: transaction.header(),
-            time: transaction.time().map(|time| format_rfc3339_micros(time).to_string()),
-            event: transaction.event(),
-            tags: transaction.tags().collect(),
-            group: transaction.group().map(|ids| [ids.start().0, ids.end().0]),
-            labels: transaction.labels().collect(),
-            data: data.map(|data| Data::of(data)),
-            contents: ShownContents::of(transaction, data.unwrap_or(&Bytes::new()), None),
+        let contents = ShownContents::of(transaction, data.unwrap_or(&Bytes::new()), None);
+        let data = data.map(|data| Data::of(data));
+        Self(ShownTransaction { transaction, has_partition, data, contents })
+    }
+
+    pub(crate) fn print(self, output: &mut Output, as_json: bool) -> io::Result<()> {
+        match as_json {
+            true => output.object(|object| self.0.write(object)),
+            false => output.line(self),
         }
     }
 }
 
+/// Aligns a number to the right, after at least `gap` spaces. Formatters would escape and write each space by itself.
+fn write_number(f: &mut fmt::Formatter<'_>, gap: usize, width: usize, number: u64) -> fmt::Result {
+    const SPACES: &str = "              ";
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(number);
+    f.write_str(&SPACES[..gap + width.saturating_sub(digits.len())])?;
+    f.write_str(digits)
+}
+
 impl fmt::Display for Row<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(partition) = self.partition {
-            write!(f, "{partition:>9}  ")?;
+        let ShownTransaction { transaction, has_partition, data, contents } = &self.0;
+        if *has_partition {
+            write_number(f, 0, 9, transaction.partition().0.into())?;
         }
-        write!(f, "{:>12}  {:>10}", self.id, self.header)?;
-        let labels =
-            self.labels.iter().map(|(name, text)| format!("{}={}", Quoted(name), Quoted(text)));
-        let event = self.event.iter().map(|event| Quoted(event).to_string());
-        let tags = self.tags.iter().map(|tag| match tag.split_once('=') {
+        write_number(f, if *has_partition { 2 } else { 0 }, 12, transaction.id().0)?;
+        write_number(f, 2, 10, transaction.header().into())?;
+        let labels = BTreeMap::from_iter(transaction.labels());
+        let labels = labels.iter().map(|(name, text)| format!("{}={}", Quoted(name), Quoted(text)));
+        let event = transaction.event().map(|event| Quoted(event).to_string());
+        let tags = transaction.tags().map(|tag| match tag.split_once('=') {
             Some((name, key)) => format!("#{}={}", Quoted(name), Quoted(key)),
             None => format!("#{}", Quoted(tag)),
         });
-        let words: Vec<_> = event.chain(tags).chain(labels).collect();
+        let words: Vec<_> = event.into_iter().chain(tags).chain(labels).collect();
         if !words.is_empty() {
             write!(f, "  [{}]", words.join(" "))?;
         }
-        let ShownContents { records, summary, .. } = &self.contents;
-        match (records, &self.data) {
+        let ShownContents { records, summary, .. } = contents;
+        match (records, data) {
             (Some(records), _) => {
                 match summary {
                     Some(summary) => write!(f, "  {summary}")?,

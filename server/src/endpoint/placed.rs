@@ -1,13 +1,15 @@
 //! An HTTP connection that holds one of the endpoint's limited connection permits. An idle timeout closes it, so that
 //! idle clients can't use up the permits or the node's file descriptors.
 
-use std::io;
+use std::borrow::Cow;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::yield_now;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::Shutdown;
@@ -29,6 +31,10 @@ pub(crate) struct Placed<S> {
     timeout: Duration,
     silence: Pin<Box<Sleep>>,
     input: Input,
+    /// The most bytes of one write.
+    turn_bytes: usize,
+    /// Ends when the thread's other connections have had their turn.
+    pause: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     _place: OwnedSemaphorePermit,
 }
 
@@ -49,12 +55,27 @@ impl<S> Placed<S> {
     /// Gives a connection its place. It may say and take nothing for so long.
     pub(crate) fn new(stream: S, place: OwnedSemaphorePermit, timeout: Duration) -> Self {
         let silence = Box::pin(sleep(timeout));
-        Self { stream, drain: None, timeout, silence, input: Input::Open, _place: place }
+        Self {
+            stream,
+            drain: None,
+            timeout,
+            silence,
+            input: Input::Open,
+            turn_bytes: usize::MAX,
+            pause: None,
+            _place: place,
+        }
     }
 
     /// Reports the end of the input once the node is stopping. Answers can still be written.
     pub(crate) fn reading_until(self, shutdown: Shutdown) -> Self {
         Self { input: Input::OpenUntil(Box::pin(shutdown.begun())), ..self }
+    }
+
+    /// Lets the thread's other connections run whenever a write has reached this size.
+    #[cfg(feature = "http")]
+    pub(crate) fn write_in_turns_of(&mut self, bytes: usize) {
+        self.turn_bytes = bytes;
     }
 
     /// What came of reading or writing, or what silence makes of it.
@@ -94,20 +115,27 @@ impl<S: AsyncRead + Unpin> AsyncRead for Placed<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Placed<S> {
     fn poll_write(
-        mut self: Pin<&mut Self>,
+        self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
-        self.heed(cx, written, || Err(io::ErrorKind::TimedOut.into()))
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        parts: &[io::IoSlice<'_>],
+        parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(cx));
+            self.pause = None;
+        }
+        let parts = first_bytes(parts, self.turn_bytes);
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, &parts);
+        if matches!(written, Poll::Ready(Ok(bytes)) if bytes == self.turn_bytes) {
+            self.pause = Some(Box::pin(yield_now()));
+        }
         self.heed(cx, written, || Err(io::ErrorKind::TimedOut.into()))
     }
 
@@ -143,5 +171,47 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Placed<S> {
             silence.as_mut().reset(drain.deadline.min(Instant::now() + DRAIN_PAUSE));
         }
         Poll::Ready(Ok(()))
+    }
+}
+
+/// At most the first `most` bytes of these parts.
+fn first_bytes<'a>(parts: &'a [IoSlice<'a>], most: usize) -> Cow<'a, [IoSlice<'a>]> {
+    if parts.iter().map(|part| part.len()).sum::<usize>() <= most {
+        return parts.into();
+    }
+    let mut left = most;
+    let within = |part: &'a IoSlice<'a>| {
+        let length = (left > 0).then(|| part.len().min(left))?;
+        left -= length;
+        Some(IoSlice::new(&part[..length]))
+    };
+    parts.iter().map_while(within).collect()
+}
+
+#[cfg(all(test, feature = "http"))]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn other_tasks_run_between_the_parts_of_a_long_write() {
+        const TURN_BYTES: usize = 1000;
+        let (near, mut far) = duplex(4 * TURN_BYTES);
+        let place = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
+        let mut placed = Placed::new(near, place, Duration::from_secs(60));
+        placed.write_in_turns_of(TURN_BYTES);
+        let sent = Vec::from_iter((0..3 * TURN_BYTES).map(|index| (index % 251) as u8));
+        let mut received = vec![0; sent.len()];
+        let receive = async {
+            assert_eq!(far.read(&mut received).await.unwrap(), TURN_BYTES);
+            far.read_exact(&mut received[TURN_BYTES..]).await.unwrap();
+        };
+        let (written, ()) = tokio::join!(biased; placed.write_all(&sent), receive);
+        written.unwrap();
+        assert!(received == sent);
     }
 }

@@ -7,7 +7,7 @@ use axum::http::header::{
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use waltz_admin::command::output::push_json_line;
+use waltz_admin::json::{Object, push_json_line, push_object};
 
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
@@ -24,6 +24,14 @@ const CAREFUL: [(HeaderName, &str); 4] = [
 pub(super) fn json(value: &impl Serialize) -> Response {
     let mut text = Vec::new();
     push_json_line(&mut text, value).expect("answers have text for keys");
+    bytes(JSON, text.into())
+}
+
+/// An object with these fields as the body of an answer.
+pub(super) fn object(fields: impl FnOnce(&mut Object<'_>)) -> Response {
+    let mut text = Vec::new();
+    push_object(&mut text, fields);
+    text.push(b'\n');
     bytes(JSON, text.into())
 }
 

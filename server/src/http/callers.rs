@@ -18,6 +18,7 @@ use waltz_client::{
 };
 use waltz_core::cluster::{ALL_LOGS, DEFAULT_LOG};
 use waltz_core::text::secret::Secret;
+use waltz_runtime_tokio::TokioRuntime;
 
 use super::cursors::Cursors;
 use super::ends::SharedEnds;
@@ -171,7 +172,9 @@ impl Caller {
     async fn connect(config: ClientConfig, name: &str) -> Result<Arc<Self>, Refusal> {
         let logs = Arc::<Logs>::default();
         let record_limit = config.limits.record;
-        let client = Client::connect(config.clone(), Following(logs.clone())).await?;
+        // What this very node sends then needs no socket.
+        let runtime = TokioRuntime::current().in_process();
+        let client = Client::connect_on(runtime, config.clone(), Following(logs.clone())).await?;
         // A node that has just started does not know yet which partitions there are.
         let known = describe(&client).await?;
         if known.partitions.is_empty() {

@@ -21,7 +21,7 @@ pub(super) struct Cursors(Mutex<BTreeMap<(PartitionId, Mark), Cursor>>);
 /// The end of a page.
 #[derive(Debug)]
 pub(super) struct Cursor {
-    /// `None` if the page was too short for a feed.
+    /// `None` after the first page, and if the rest of the log was too short for a feed.
     pub(super) feed: Option<Feed>,
     expires: Instant,
 }

@@ -3,6 +3,7 @@
 use waltz_client::errors::FetchError;
 use waltz_client::{Client, Mark, Transaction};
 
+use super::credit;
 use super::log::{RangeReader, feed_for};
 
 /// Reads the parameter `groups`: whether a reader gets each atomic group in one piece.
@@ -25,7 +26,7 @@ pub(super) async fn rest_of_group(
     member: &Transaction,
 ) -> Result<Vec<Transaction>, FetchError> {
     let range = member.id().mark()..group_end(member);
-    let feed = feed_for(client, member.partition(), range.clone());
+    let feed = feed_for(client, member.partition(), range.clone(), credit::SMALL);
     let mut reader = RangeReader::new(client, member.partition(), range, feed);
     let mut rest = Vec::new();
     while let Some(member) = reader.next().await? {

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::time::timeout;
 use waltz_client::errors::FetchError;
-use waltz_client::{Client, Feed, Mark, PartitionId, Transaction, TransactionId};
+use waltz_client::{Client, Feed, FeedOptions, Mark, PartitionId, Transaction, TransactionId};
 
 /// Transactions that are asked for at once.
 pub(super) const AT_ONCE: usize = 16;
@@ -21,9 +21,11 @@ pub(super) fn feed_for(
     client: &Client,
     partition: PartitionId,
     range: Range<Mark>,
+    credit_bytes: u32,
 ) -> Option<Feed> {
     let length = range.end.count().saturating_sub(range.start.count());
-    (length > WORTH_A_FEED).then(|| client.feed(partition, range.start))
+    let options = FeedOptions::new().credit_bytes(credit_bytes);
+    (length > WORTH_A_FEED).then(|| client.feed_with(partition, range.start, options))
 }
 
 /// Reads the transactions between two marks, in order. If its feed fails or stalls, it fetches the rest, which tells why.

@@ -3,8 +3,7 @@
 
 use axum::http::request::Parts;
 use axum::response::Response;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio::time::Instant;
 use waltz_client::{ConditionalAppend, PartitionId};
 
@@ -13,15 +12,15 @@ use super::append_request::{Posted, Wanted};
 use super::attempt::{Attempt, InLog, TIMEOUT};
 use super::bounds::TRANSACTIONS;
 use super::callers::Caller;
-use super::lists::List;
+use super::lists::for_each_item;
 use super::query::Query;
 use super::refusal::{Body, Refusal};
 use super::request_names::{RequestName, idempotency_key};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Envelope<T> {
-    transactions: List<T, TRANSACTIONS>,
+struct Envelope {
+    transactions: Transactions,
     #[serde(default)]
     atomic: bool,
 }
@@ -32,17 +31,39 @@ const CONDITION_PARTS: usize = 128 * TRANSACTIONS;
 /// A transaction, or the members of an atomic group.
 pub(super) type Unit = (PartitionId, Vec<Wanted>);
 
-/// Whether a transaction is well-formed, and the size of its condition. Nothing else of it is kept.
-#[derive(Deserialize)]
-#[serde(from = "Posted")]
-struct Checked(Result<usize, Refusal>);
+/// The field `transactions`, or why the request is refused.
+struct Transactions(Result<Vec<(PartitionId, Wanted)>, Refusal>);
 
-impl From<Posted> for Checked {
-    fn from(posted: Posted) -> Self {
-        Self(
-            Wanted::among_many(posted)
-                .map(|(_, wanted)| wanted.unless.map_or(0, |(_, query)| query.parts)),
-        )
+impl<'de> Deserialize<'de> for Transactions {
+    /// Keeps no transaction once the request is sure to be refused, so that takes no more memory than a valid one.
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut kept = Vec::new();
+        let mut first_refusal = None;
+        let mut index = 0;
+        let mut parts = 0;
+        for_each_item(deserializer, TRANSACTIONS, |posted: Posted| {
+            match Wanted::among_many(posted) {
+                Ok((partition, wanted)) => {
+                    parts += wanted.unless.as_ref().map_or(0, |(_, query)| query.parts);
+                    if first_refusal.is_none() && parts <= CONDITION_PARTS {
+                        kept.push((partition, wanted));
+                    }
+                }
+                Err(mut refusal) => {
+                    refusal.body.error = format!("transactions[{index}]: {}", refusal.body.error);
+                    first_refusal.get_or_insert(refusal);
+                }
+            }
+            index += 1;
+            Ok(())
+        })?;
+        Ok(Self(match first_refusal {
+            Some(refusal) => Err(refusal),
+            None if parts > CONDITION_PARTS => Err(Refusal::too_large(format_args!(
+                "the conditions have {parts} alternatives, events and locks in all; the limit is {CONDITION_PARTS}"
+            ))),
+            None => Ok(kept),
+        }))
     }
 }
 
@@ -79,23 +100,11 @@ pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
 
 /// Like [`read`], for a request whose parameters the caller reads.
 pub(super) fn read_body(body: &[u8]) -> Result<Vec<Unit>, Refusal> {
-    // The first pass holds one transaction at a time, so refusing a malformed request takes little memory.
-    let mut parts = 0;
-    for (index, Checked(checked)) in parse(body)?.transactions.0.into_iter().enumerate() {
-        parts += checked.map_err(|mut refusal| {
-            refusal.body.error = format!("transactions[{index}]: {}", refusal.body.error);
-            refusal
-        })?;
-    }
-    if parts > CONDITION_PARTS {
-        return Err(Refusal::too_large(format_args!(
-            "the conditions have {parts} alternatives, events and locks in all; the limit is {CONDITION_PARTS}"
-        )));
-    }
-    let Envelope { transactions: List(transactions), atomic } = parse(body)?;
+    let Envelope { transactions, atomic } = serde_json::from_slice(body).map_err(|error| {
+        Refusal::wrong(format_args!("the body is not a valid JSON list of `transactions`: {error}"))
+    })?;
     let mut units: Vec<Unit> = Vec::new();
-    for posted in transactions {
-        let (partition, wanted) = Wanted::among_many(posted)?;
+    for (partition, wanted) in transactions.0? {
         match units.last_mut().filter(|_| atomic) {
             None => units.push((partition, vec![wanted])),
             Some((first, _)) if *first != partition => {
@@ -112,12 +121,6 @@ pub(super) fn read_body(body: &[u8]) -> Result<Vec<Unit>, Refusal> {
         }
     }
     Ok(units)
-}
-
-fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<Envelope<T>, Refusal> {
-    serde_json::from_slice(body).map_err(|error| {
-        Refusal::wrong(format_args!("the body is not a valid JSON list of `transactions`: {error}"))
-    })
 }
 
 /// Sends them together, in their order.

@@ -23,6 +23,7 @@ mod bounds;
 mod callers;
 mod console;
 mod consumers;
+mod credit;
 mod cursors;
 mod ends;
 mod entities;
@@ -58,6 +59,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::serve::ListenerExt;
 use callers::Callers;
 use guard::Guard;
 use routes::{Front, router};
@@ -70,9 +72,8 @@ use crate::endpoint::{Endpoint, Listeners};
 use crate::listener::HttpListener;
 use crate::own_client;
 
-/// How much of each partition a feed holds in memory before its reader takes it, and about as much again is
-/// on its way there.
-const FEED_BYTES: u32 = 256 << 10;
+/// The most bytes of one write. Copying a whole page into its socket would hold up all other requests for milliseconds.
+const WRITE_BYTES: usize = 256 << 10;
 
 /// How long a connection may be silent: longer than any answer is waited for, and than load balancers keep one
 /// that they may use again, usually a minute.
@@ -104,6 +105,7 @@ pub(crate) fn start(
         let front = Front::new(id, Callers::new(config), guard, longest, feeds, shutdown.clone());
         let router = router(Arc::new(front));
         let http_listener = HttpListener::open(listener, places, SILENCE, tls)?;
+        let http_listener = http_listener.tap_io(|stream| stream.write_in_turns_of(WRITE_BYTES));
         // A plain router would be built again for each connection.
         let service = router.clone().into_make_service();
         axum::serve(http_listener, service).with_graceful_shutdown(shutdown.begun()).await?;
@@ -115,8 +117,8 @@ pub(crate) fn start(
 
 /// How the cluster is asked: at this node first.
 fn client_config(settings: &Settings, node: SocketAddr, record: u32) -> ClientConfig {
-    let credit_bytes = FEED_BYTES;
-    let batch_bytes = FEED_BYTES / 4;
+    let credit_bytes = credit::SMALL;
+    let batch_bytes = credit::SMALL / 4;
     ClientConfig { credit_bytes, batch_bytes, ..own_client::config(settings, node) }
         .feed(FeedMode::Headers)
         .limits(Limits { record, ..Limits::WIDEST })

@@ -11,8 +11,8 @@ use serde::Serialize;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use waltz_admin::checks::{Check, Outcome, check, nodes_are_healthy, services_apply};
-use waltz_admin::command::output::push_json_line;
 use waltz_admin::health::ClusterHealth;
+use waltz_admin::json::push_json_line;
 use waltz_admin::logs::{LogLine, cluster_of, list};
 use waltz_admin::stalls::StalledService;
 use waltz_admin::status::{

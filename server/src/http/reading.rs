@@ -10,22 +10,24 @@ use serde::Serialize;
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
-use waltz_admin::command::output::{push_json, push_json_line};
+use waltz_admin::json::{push_json_line, push_object};
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::{
     CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
 };
 use waltz_core::text::duration::parse_duration;
 
-use super::answer::{JSON, bytes, json};
+use super::answer::{JSON, bytes, object};
 use super::callers::Caller;
+use super::credit;
+use super::cursors::Cursor;
 use super::filter::Selection;
 use super::groups::{group_end, read_groups, rest_of_group};
 use super::history::{PartitionReader, read_marks};
 use super::log::{RangeReader, feed_for};
 use super::query::Query;
 use super::refusal::Refusal;
-use super::transaction_json::{Form, Shown, Whole, data_of};
+use super::transaction_json::{Form, data_of, write_transaction, write_whole};
 
 /// Transactions of one answer, unless fewer are wanted.
 const USUAL: u64 = 100;
@@ -89,23 +91,26 @@ pub(super) async fn page(
     }
     let end =
         PageEnd { mark: history.write(mark), newest: history.write(newest), log: history.log() };
-    Ok(bytes(JSON, page_json(transactions, form, &end).await?.into()))
+    Ok(bytes(JSON, page_json(&transactions, form, &end).await?.into()))
 }
 
 /// Encodes a page in turns, because a large one would hold up all other requests on this thread.
 async fn page_json(
-    transactions: Vec<Transaction>,
+    transactions: &[Transaction],
     form: Form,
     end: &PageEnd,
 ) -> Result<Vec<u8>, Refusal> {
-    let mut text = Vec::from(r#"{"transactions":["#);
+    // A text that grows is copied each time. This leaves room for the other fields, and for the escapes of JSON data.
+    let expected = |one: &Transaction| 128 + one.loaded_bytes().map_or(0, <[u8]>::len) * 5 / 4;
+    let mut text = Vec::with_capacity(transactions.iter().map(expected).sum());
+    text.extend_from_slice(br#"{"transactions":["#);
     let mut turn_ends = TURN_BYTES;
-    for (index, transaction) in transactions.into_iter().enumerate() {
+    for (index, transaction) in transactions.iter().enumerate() {
         if index > 0 {
             text.push(b',');
         }
-        let data = data_of(&transaction, form).await?;
-        push_json(&mut text, &Shown::new(&transaction, &data, form)).expect("it has text for keys");
+        let data = data_of(transaction, form).await?;
+        push_object(&mut text, |shown| write_transaction(shown, transaction, &data, form));
         if text.len() >= turn_ends {
             turn_ends = text.len() + TURN_BYTES;
             yield_now().await;
@@ -141,12 +146,14 @@ impl Reading<'_> {
         let upto = newest.min(Mark::before(TransactionId(after.count().saturating_add(limit))));
         let mut transactions = Vec::new();
         let mut length = 0;
+        let cursor = caller.cursors.take(partition, after);
+        let goes_on = cursor.is_some();
         // A reader that goes on will probably read the whole backlog, however short its pages are.
-        let feed = match caller.cursors.take(partition, after) {
-            Some(cursor) => {
-                cursor.feed.or_else(|| feed_for(&caller.client, partition, after..newest))
+        let feed = match cursor {
+            Some(Cursor { feed, .. }) => {
+                feed.or_else(|| feed_for(&caller.client, partition, after..newest, credit::LARGE))
             }
-            None => feed_for(&caller.client, partition, after..upto),
+            None => feed_for(&caller.client, partition, after..upto, credit::SMALL),
         };
         let mut reader = RangeReader::new(&caller.client, partition, after..upto, feed);
         while length < ENOUGH_BYTES
@@ -157,7 +164,7 @@ impl Reading<'_> {
         }
         let mark = transactions.last().map_or(after, |last| last.id().mark());
         if mark < newest {
-            caller.cursors.keep(partition, mark, reader.into_feed());
+            caller.cursors.keep(partition, mark, reader.into_feed().filter(|_| goes_on));
         }
         Ok(Read { transactions, mark, newest })
     }
@@ -249,7 +256,7 @@ pub(super) async fn one(
     query.end()?;
     let transaction = fetch(caller, partition, id).await?;
     let data = data_of(&transaction, form).await?;
-    Ok(json(&Whole::new(&transaction, &data, form)))
+    Ok(object(|shown| write_whole(shown, &transaction, &data, form)))
 }
 
 /// Answers with the bare data of one transaction.

@@ -34,8 +34,8 @@ use super::query::Query;
 use super::refusal::Refusal;
 use super::workers::Workers;
 use super::{
-    attempt, console, consumers, entities, hot_locks, many, overview, reading, request_names,
-    search, timeline, trend, workers,
+    attempt, console, consumers, credit, entities, hot_locks, many, overview, reading,
+    request_names, search, timeline, trend, workers,
 };
 use crate::endpoint::Shutdown;
 
@@ -61,6 +61,7 @@ pub(super) struct Front {
     body_permits: Arc<Semaphore>,
     /// For the partitions of feeds. There are more connections, so that feeds leave some to others.
     feeds: Arc<Semaphore>,
+    most_feeds: usize,
     shutdown: Shutdown,
 }
 
@@ -73,15 +74,15 @@ impl Front {
         callers: Callers,
         guard: Guard,
         longest: usize,
-        feeds: usize,
+        most_feeds: usize,
         shutdown: Shutdown,
     ) -> Self {
         let permits = Semaphore::new(BODY_PERMITS as usize);
-        let feeds = Semaphore::new(feeds);
+        let feeds = Semaphore::new(most_feeds);
         let body_permits = Arc::new(permits);
         let feeds = Arc::new(feeds);
         let workers = Workers::start();
-        Self { node, callers, guard, workers, longest, body_permits, feeds, shutdown }
+        Self { node, callers, guard, workers, longest, body_permits, feeds, most_feeds, shutdown }
     }
 
     /// The client of who asks about a log.
@@ -431,7 +432,10 @@ async fn feed(front: &Front, request: &Parts, log: &str, plan: Plan) -> Answer {
     };
     let wanted = u32::try_from(plan.partitions()).unwrap_or(u32::MAX);
     match front.feeds.clone().try_acquire_many_owned(wanted) {
-        Ok(places) => plan.start(caller, places).await,
+        Ok(places) => {
+            let open = front.most_feeds - front.feeds.available_permits();
+            plan.start(caller, places, credit::among(open)).await
+        }
         Err(_) => Ok(plan.put_off(&Refusal::busy("this node has reached its limit of feeds"))),
     }
 }

@@ -7,14 +7,13 @@ use std::time::{Duration, SystemTime};
 use axum::http::request::Parts;
 use axum::response::Response;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use serde::Serialize;
 use tokio::time::{Instant, timeout};
 use waltz_admin::values::lock_name::lock_or_hash;
 use waltz_admin::values::log_mark::LogMark;
 use waltz_admin::values::{TIME_FORMS, parse_moment};
 use waltz_client::{BackwardSearch, Client, Mark, PartitionId, Transaction};
 
-use super::answer::json;
+use super::answer::object;
 use super::bounds::{ADDRESS_BYTES, REPEATS};
 use super::callers::Caller;
 use super::filter::Filter;
@@ -23,7 +22,7 @@ use super::log::AT_ONCE;
 use super::query::Query;
 use super::refusal::Refusal;
 use super::text_filter::{Match, TextFilter};
-use super::transaction_json::{Form, Whole, data_of};
+use super::transaction_json::{Form, data_of, write_whole};
 
 /// Transactions of one answer, unless fewer are wanted.
 const USUAL: usize = 50;
@@ -34,21 +33,6 @@ const TIME_LIMIT: Duration = Duration::from_secs(2);
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Data is added until an answer has so many bytes of it.
 const ENOUGH_BYTES: usize = 4 << 20;
-
-#[derive(Serialize)]
-struct SearchResponse<'a> {
-    /// The newest one first.
-    transactions: Vec<Whole<'a>>,
-    /// Everything after this mark was looked at: where to go on.
-    searched: String,
-    /// The last committed transaction.
-    newest: String,
-    /// The id of the log that was searched.
-    log: String,
-    /// The locks that were asked for, as they were called, by their hashes.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    lock_names: BTreeMap<String, String>,
-}
 
 /// Where a search begins.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -107,12 +91,18 @@ pub(super) async fn backwards(
         length += data.len();
         whole.push((data, form));
     }
-    let shown = found.iter().zip(&whole).map(|(one, (data, form))| Whole::new(one, data, *form));
-    let searched = history.write(searched);
-    let newest = history.write(newest);
-    let transactions = shown.collect();
     let lock_names = lock_names(request);
-    Ok(json(&SearchResponse { transactions, searched, newest, log: history.log(), lock_names }))
+    Ok(object(|response| {
+        response.list("transactions", found.iter().zip(&whole), |shown, (one, (data, form))| {
+            write_whole(shown, one, data, *form);
+        });
+        response.text("searched", &history.write(searched));
+        response.text("newest", &history.write(newest));
+        response.text("log", &history.log());
+        if !lock_names.is_empty() {
+            response.value("lock_names", &lock_names);
+        }
+    }))
 }
 
 fn lock_names(request: &Parts) -> BTreeMap<String, String> {

@@ -17,19 +17,38 @@ pub fn is_control(character: char) -> bool {
         )
 }
 
+/// How many bytes are tested together.
+const BLOCK: usize = 64;
+
 /// Finds the [control characters](is_control) of a text, with their offsets.
 fn controls(text: &str) -> impl Iterator<Item = (usize, char)> {
-    const BLOCK: usize = 64;
-    // Without early exits, the compiler tests a whole block with a few vector instructions.
-    let may_have_one =
-        |block: &[u8]| block.iter().fold(false, |any, byte| any | may_begin_control(*byte));
     let blocks = text.as_bytes().chunks(BLOCK).enumerate();
     blocks
-        .filter(move |(_, block)| may_have_one(block))
-        .flat_map(|(index, block)| (index * BLOCK..).zip(block))
-        .filter(|(_, byte)| may_begin_control(**byte))
-        .filter_map(|(at, _)| Some((at, text[at..].chars().next()?)))
+        .flat_map(|(index, block)| candidates(block).map(move |at| index * BLOCK + at))
+        .filter_map(|at| Some((at, text[at..].chars().next()?)))
         .filter(|(_, character)| is_control(*character))
+}
+
+/// The offsets in a block at which a control character may begin.
+fn candidates(block: &[u8]) -> impl Iterator<Item = usize> + use<> {
+    let mut bits = 0_u64;
+    // Without early exits, the compiler tests a whole block with a few vector instructions.
+    if block.iter().fold(false, |any, byte| any | may_begin_control(*byte)) {
+        let mut flags = [0; BLOCK];
+        flags
+            .iter_mut()
+            .zip(block)
+            .for_each(|(flag, byte)| *flag = may_begin_control(*byte).into());
+        for eight in flags.as_chunks().0.iter().rev() {
+            // The multiplication gathers the lowest bit of each byte in the highest byte.
+            bits = bits << 8 | u64::from_le_bytes(*eight).wrapping_mul(0x0102_0408_1020_4080) >> 56;
+        }
+    }
+    std::iter::from_fn(move || {
+        let lowest = (bits != 0).then(|| bits.trailing_zeros() as usize);
+        bits &= bits.wrapping_sub(1);
+        lowest
+    })
 }
 
 /// Whether the UTF-8 of some control character begins with this byte.
@@ -62,7 +81,11 @@ impl<W: Write> Write for EscapingWriter<W> {
         let mut written = 0;
         for (at, control) in controls(text) {
             self.0.write_str(&text[written..at])?;
-            write!(self.0, "{}", control.escape_default())?;
+            match control {
+                // This is by far the most frequent one, and formatting it would write each character by itself.
+                '\n' => self.0.write_str(r"\n")?,
+                _ => write!(self.0, "{}", control.escape_default())?,
+            }
             written = at + control.len_utf8();
         }
         self.0.write_str(&text[written..])

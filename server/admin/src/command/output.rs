@@ -12,7 +12,9 @@ use thiserror::Error;
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use unicode_width::UnicodeWidthStr;
-use waltz_core::text::escape::{Escaped, escape_json};
+use waltz_core::text::escape::Escaped;
+
+use crate::json::{Object, push_json_line, push_object};
 
 /// How much is written to standard output at once: what a pipe holds on Linux.
 const PIPE_BYTES: usize = 64 << 10;
@@ -124,6 +126,17 @@ impl Output {
         self.writer.as_dyn().write_all(&self.json)
     }
 
+    /// Writes an object with these fields as one line of JSON.
+    ///
+    /// # Errors
+    /// When it can't be written.
+    pub fn object(&mut self, fields: impl FnOnce(&mut Object<'_>)) -> io::Result<()> {
+        self.json.clear();
+        push_object(&mut self.json, fields);
+        self.json.push(b'\n');
+        self.writer.as_dyn().write_all(&self.json)
+    }
+
     /// Hands everything to the reader.
     ///
     /// # Errors
@@ -179,27 +192,6 @@ pub async fn reader_gone() {
         return;
     }
     std::future::pending().await
-}
-
-/// Appends a value as JSON, with all control characters escaped.
-///
-/// # Errors
-/// When the value has no form as JSON.
-pub fn push_json(out: &mut Vec<u8>, value: &impl Serialize) -> serde_json::Result<()> {
-    let start = out.len();
-    serde_json::to_writer(&mut *out, value)?;
-    escape_json(out, start);
-    Ok(())
-}
-
-/// Like [`push_json`], with a line feed after the value.
-///
-/// # Errors
-/// When the value has no form as JSON.
-pub fn push_json_line(out: &mut Vec<u8>, value: &impl Serialize) -> serde_json::Result<()> {
-    push_json(out, value)?;
-    out.push(b'\n');
-    Ok(())
 }
 
 /// Says on standard error what went wrong, in one line.

@@ -56,11 +56,8 @@ pub(super) fn run(args: &RecordsArgs) -> anyhow::Result<Exit> {
                 }
                 let transaction = Transaction::of_record(record.to_plain())?;
                 let data = Bytes::copy_from_slice(record.data());
-                let row = Row::of(&transaction, None, Some(&data));
-                match args.directory.json {
-                    true => output.json(&row)?,
-                    false => output.line(row)?,
-                }
+                Row::of(&transaction, false, Some(&data))
+                    .print(&mut output, args.directory.json)?;
             }
         }
     }

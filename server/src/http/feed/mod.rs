@@ -88,7 +88,7 @@ impl Plan {
         self.after.len()
     }
 
-    /// Begins to answer, with as many places as it has partitions.
+    /// Begins to answer, with as many places as it has partitions, and this credit for each.
     ///
     /// # Errors
     /// When it can't begin for a reason that stays.
@@ -96,6 +96,7 @@ impl Plan {
         self,
         caller: Arc<Caller>,
         places: OwnedSemaphorePermit,
+        credit_bytes: u32,
     ) -> Result<Response, Refusal> {
         let Self { after, mut writer, form, filter, has_whole_groups } = self;
         let known = match caller.client.cluster().await.map_err(Refusal::from) {
@@ -118,7 +119,8 @@ impl Plan {
             Err(refusal) => return Err(refusal),
         };
         writer.begin(&marks);
-        let feeds = open_all(&caller, &marks, form, &filter);
+        let options = feed_options(form, &filter).credit_bytes(credit_bytes);
+        let feeds = open_all(&caller, &marks, &options);
         let (out, chunks) = mpsc::channel(1);
         let head = writer.head();
         let sent = Instant::now();
@@ -126,6 +128,7 @@ impl Plan {
             caller,
             marks,
             feeds,
+            options,
             form,
             filter,
             has_whole_groups,
@@ -161,28 +164,30 @@ fn chunks_of(
     stream::poll_fn(move |cx| chunks.poll_recv(cx).map(|chunk| chunk.map(Ok)))
 }
 
-fn open_all(caller: &Caller, marks: &Marks, form: Form, filter: &Filter) -> Vec<Feed> {
-    marks.iter().map(|(partition, mark)| open(caller, partition, mark, form, filter)).collect()
+fn feed_options(form: Form, filter: &Filter) -> FeedOptions {
+    let options = match form {
+        Form::Absent => FeedOptions::new().headers_only(),
+        Form::Readable | Form::Base64 => FeedOptions::new(),
+    };
+    let options = filter.index_query().into_iter().fold(options, FeedOptions::query);
+    if filter.with_readers() { options.with_readers() } else { options }
+}
+
+fn open_all(caller: &Caller, marks: &Marks, options: &FeedOptions) -> Vec<Feed> {
+    marks.iter().map(|(partition, mark)| open(caller, partition, mark, options)).collect()
 }
 
 fn open(
     caller: &Caller,
     partition: PartitionId,
     LogMark { mark, log }: LogMark,
-    form: Form,
-    filter: &Filter,
+    options: &FeedOptions,
 ) -> Feed {
-    let options = match form {
-        Form::Absent => FeedOptions::new().headers_only(),
-        Form::Readable | Form::Base64 => FeedOptions::new(),
-    };
-    let options = match log {
-        Some(log) => options.log(log),
-        None => options,
-    };
-    let options = filter.index_query().into_iter().fold(options, FeedOptions::query);
-    let options = if filter.with_readers() { options.with_readers() } else { options };
-    caller.client.feed_with(partition, mark, options)
+    caller.client.feed_with(
+        partition,
+        mark,
+        log.into_iter().fold(options.clone(), FeedOptions::log),
+    )
 }
 
 /// A running feed.
@@ -191,6 +196,7 @@ struct Follower {
     /// Everything up to here was written, or is not wanted.
     marks: Marks,
     feeds: Vec<Feed>,
+    options: FeedOptions,
     form: Form,
     filter: Filter,
     has_whole_groups: bool,
@@ -252,7 +258,7 @@ impl Follower {
                     let partition = self.feeds[at].partition();
                     self.marks.learn(&self.feeds[at]);
                     let mark = self.marks.of(partition);
-                    self.feeds[at] = open(&self.caller, partition, mark, self.form, &self.filter);
+                    self.feeds[at] = open(&self.caller, partition, mark, &self.options);
                 }
                 Some((at, error)) => {
                     return self.end(self.feeds[at].partition(), &error).await;
@@ -317,7 +323,7 @@ impl Follower {
         self.feeds.drain(..).for_each(|feed| self.marks.learn(&feed));
         let is_read = self.out.reserve().await.is_ok();
         if is_read {
-            self.feeds = open_all(&self.caller, &self.marks, self.form, &self.filter);
+            self.feeds = open_all(&self.caller, &self.marks, &self.options);
         }
         is_read
     }

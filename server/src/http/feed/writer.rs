@@ -12,14 +12,14 @@ use axum::http::HeaderMap;
 use axum::http::header::ACCEPT;
 use bytes::Bytes;
 use serde::Serialize;
-use waltz_admin::command::output::push_json_line;
+use waltz_admin::json::{Object, push_json_line, push_object};
 use waltz_admin::values::log_mark::{AmbiguousMark, FeedFailure};
 use waltz_client::errors::FeedError;
 use waltz_client::{Mark, PartitionId, Transaction, TransactionId};
 use waltz_core::text::escape::Escaped;
 
 use super::marks::Marks;
-use crate::http::transaction_json::{Form, Shown};
+use crate::http::transaction_json::{Form, write_transaction};
 
 const LINES: &str = "application/x-ndjson";
 /// The event of who sends a mark that is not one of this log.
@@ -32,14 +32,8 @@ pub(super) struct Writer {
     /// Whether lines without a transaction tell the mark. Events always do.
     tells_progress: bool,
     text: Vec<u8>,
-}
-
-/// An item of a feed with whole groups.
-#[derive(Debug, Serialize)]
-struct Group<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    mark: Option<&'a str>,
-    transactions: Vec<Shown<'a>>,
+    /// The length of the text that was taken last. The next one is probably about as long.
+    taken_bytes: usize,
 }
 
 /// Why nothing more comes.
@@ -62,7 +56,7 @@ impl Writer {
     pub(super) fn for_whom(headers: &HeaderMap, tells_progress: bool) -> Self {
         let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
         let is_lines = accepted.any(|kinds| kinds.contains(LINES) || kinds.contains("jsonl"));
-        Self { is_lines, tells_progress, text: Vec::new() }
+        Self { is_lines, tells_progress, text: Vec::new(), taken_bytes: 0 }
     }
 
     /// The content type. Without a charset, some clients decode text as Latin-1.
@@ -75,6 +69,7 @@ impl Writer {
 
     /// Takes what was written.
     pub(super) fn take(&mut self) -> Bytes {
+        self.taken_bytes = self.text.len();
         std::mem::take(&mut self.text).into()
     }
 
@@ -115,9 +110,7 @@ impl Writer {
         form: Form,
         marks: &Marks,
     ) {
-        let mut shown = Shown::new(transaction, data, form);
-        shown.mark = self.is_lines.then(|| marks.as_text());
-        self.item(&shown, marks);
+        self.item(marks, |item| write_transaction(item, transaction, data, form));
     }
 
     /// Writes the members of an atomic group as one item, so that a broken connection can't separate them.
@@ -127,19 +120,29 @@ impl Writer {
         form: Form,
         marks: &Marks,
     ) {
-        let transactions = members.iter().map(|(one, data)| Shown::new(one, data, form)).collect();
-        self.item(&Group { mark: self.is_lines.then(|| marks.as_text()), transactions }, marks);
+        self.item(marks, |item| {
+            item.list("transactions", members, |object, (member, data)| {
+                write_transaction(object, member, data, form);
+            });
+        });
     }
 
-    fn item(&mut self, item: &impl Serialize, marks: &Marks) {
+    fn item(&mut self, marks: &Marks, fields: impl FnOnce(&mut Object<'_>)) {
+        if self.text.is_empty() {
+            self.text.reserve(self.taken_bytes);
+        }
         if self.is_lines {
-            return self.object(item);
+            push_object(&mut self.text, |item| {
+                item.text("mark", marks.as_text());
+                fields(item);
+            });
+            return self.text.push(b'\n');
         }
         self.text.extend_from_slice(b"id: ");
         self.text.extend_from_slice(marks.as_text().as_bytes());
         self.text.extend_from_slice(b"\ndata: ");
-        self.object(item);
-        self.text.push(b'\n');
+        push_object(&mut self.text, fields);
+        self.text.extend_from_slice(b"\n\n");
     }
 
     /// Says why nothing more comes.

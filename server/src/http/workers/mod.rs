@@ -15,6 +15,7 @@ use hosting::{HostedWorker, Hosting};
 use receipts::{Receipts, RunningJob};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
+use waltz_admin::json::push_object;
 use waltz_admin::values::parse_moment;
 use waltz_admin::workers::{self, JobChoice, JobId};
 use waltz_client::workers::{
@@ -32,7 +33,7 @@ use super::many;
 use super::query::Query;
 use super::reading::read_wait;
 use super::refusal::Refusal;
-use super::transaction_json::{Form, Shown};
+use super::transaction_json::{Form, write_transaction};
 use crate::endpoint::Shutdown;
 
 const EVENTS: usize = 64;
@@ -191,11 +192,15 @@ impl Workers {
     ) -> Result<Value, Refusal> {
         let job = &running.job;
         let data = job.transaction().bytes().await?;
+        let mut transaction = Vec::new();
+        push_object(&mut transaction, |shown| {
+            write_transaction(shown, job.transaction(), &data, Form::Readable);
+        });
         let mut shown = json!({
             "id": job.id(),
             "key": job.key(),
             "attempt": job.attempt(),
-            "transaction": Shown::new(job.transaction(), &data, Form::Readable),
+            "transaction": serde_json::from_slice::<Value>(&transaction).expect("it is JSON"),
         });
         shown["receipt"] = self.receipts.insert(&caller.name, running, timeout).into();
         Ok(shown)
