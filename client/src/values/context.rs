@@ -537,7 +537,8 @@ impl AppendRequest {
         // The cancellation of a timer has one write lock, which only orders it with that timer's job.
         let is_cancellation = |member: &&Draft| member.labels.event() == Some(CANCELLATION);
         let own_locks = || self.draft.members().filter(is_cancellation).count();
-        if self.at.is_none() && self.draft.checked_locks().count() > own_locks() {
+        let needs_mark = || self.draft.checked_locks().count() > own_locks();
+        if self.at.is_none() && self.draft.checks_locks() && needs_mark() {
             return Err(AppendError::invalid(
                 "a write or read lock requires `at`: set it to the mark of the state that you have read, or use \
                  `submit`, which knows that mark",

@@ -73,7 +73,7 @@ impl Client {
         // The mark is taken now: a later one could hide a change the caller has not seen.
         let at = request.at.or_else(|| self.high_water_mark(partition));
         let AppendRequest { draft, mut limits, accepts_inexact, .. } = request;
-        limits.searches = !accepts_inexact && draft.checked_locks().next().is_some();
+        limits.searches = !accepts_inexact && draft.checks_locks();
         let span = append_span(partition, end.call());
         let span = (!span.is_disabled()).then(|| Box::new(span));
         let append = Appended { waiter, span };

@@ -48,6 +48,12 @@ impl Draft {
         self.labels.preceding.iter().chain([self])
     }
 
+    /// Whether any member has a write or read lock.
+    #[inline]
+    pub fn checks_locks(&self) -> bool {
+        self.members().any(|member| member.locks.iter().any(|(kind, _)| kind.checks()))
+    }
+
     /// The write and read locks of all members. A member's aliases follow its locks, as bare ids.
     pub fn checked_locks(&self) -> impl Iterator<Item = PartitionLocalLock> {
         self.members().flat_map(|member| {
