@@ -6,10 +6,11 @@ use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Value, list};
 
-/// Takes whether a read model has a function for erasures, and lists the events that its database declares.
+/// Takes a read model's kinds and whether it has a function for erasures, and lists the events that its database declares.
 pub(crate) fn events(mut arguments: Arguments) -> Result<Call, Fault> {
-    let events = waltz_client::read_model_events(arguments.flag("whether erasures are handled")?);
-    Ok(Call::answer(Value::from_iter(events)))
+    let kinds = arguments.each("kinds", |it| it.text("a kind"))?;
+    let handles_erasures = arguments.flag("whether erasures are handled")?;
+    Ok(Call::answer(Value::from_iter(waltz_client::read_model_events(&kinds, handles_erasures))))
 }
 
 /// Takes a list with the partition, event and data of each transaction, and lists the steps. An erasure is the person's id.

@@ -160,6 +160,18 @@ pub enum DeclarationError {
          for erasures"
     )]
     NewerErasures,
+    /// The change is left to an instance whose read model has entities of this kind.
+    #[error(
+        "a release whose read model has the entity type {0:?} has used this database, and this one lacks that type. If \
+         that release is gone for good, add the type to this read model with a function that does nothing"
+    )]
+    NewerKind(String),
+    /// The read model's database lacks some changes of entities of this kind.
+    #[error(
+        "the read model has the entity type {0:?}, but its database has already passed changes of that type without \
+         applying them, so their rows would be missing. Rebuild the read model in an empty database"
+    )]
+    PassedKind(String),
     /// The database lacks some transactions with this event.
     #[error(
         "the event {0:?} is declared, but the database has already passed such transactions without applying them. Rebuild \
@@ -229,7 +241,11 @@ impl<E> Error<E> {
     pub fn is_left_to_newer(&self) -> bool {
         matches!(
             self,
-            Self::Declaration(DeclarationError::NewerEvent(_) | DeclarationError::NewerErasures)
+            Self::Declaration(
+                DeclarationError::NewerEvent(_)
+                    | DeclarationError::NewerErasures
+                    | DeclarationError::NewerKind(_)
+            )
         )
     }
 

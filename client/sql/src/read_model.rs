@@ -199,7 +199,7 @@ impl<DB: SqlDatabase> ReadModel<DB> {
 
 impl<DB: SqlDatabase> SqlApply<DB> for ReadModel<DB> {
     fn events(&self) -> Events {
-        Events::of_read_model(!self.erasers.is_empty())
+        Events::of_read_model(&self.read_model_kinds(), !self.erasers.is_empty())
     }
 
     async fn apply(

@@ -117,8 +117,8 @@ impl Events {
 
     /// The declaration of a read model of entities, whose client selects the changes.
     #[doc(hidden)]
-    pub fn of_read_model(handles_erasures: bool) -> Self {
-        Self::new(read_model::declaration(handles_erasures))
+    pub fn of_read_model(kinds: &[String], handles_erasures: bool) -> Self {
+        Self::new(read_model::declaration(kinds, handles_erasures))
     }
 
     /// Whether this is the declaration of a read model of entities.
@@ -175,7 +175,10 @@ impl Events {
     }
 
     fn role(&self, event: Option<&str>) -> Option<Role> {
-        self.0.get(event.unwrap_or(Self::NONE)).or_else(|| self.0.get(Self::ALL)).copied()
+        let is_kind = || event.and_then(read_model::kind_of_event).is_some();
+        // The `*` of a read model does not stand for the kinds that it lacks.
+        let of_all = || self.0.get(Self::ALL).filter(|_| !(is_kind() && self.is_of_read_model()));
+        self.0.get(event.unwrap_or(Self::NONE)).or_else(of_all).copied()
     }
 
     /// Checks the event of a decision's transaction.
@@ -265,6 +268,15 @@ mod tests {
         assert_eq!(Events::all().treatment(None), Treatment::Apply);
         assert_eq!(Events::all().treatment(Some("waltz-timer")), Treatment::Hide);
         assert_eq!(Events::new(["(none):ignored"]).treatment(None), Treatment::Pass);
+    }
+
+    #[test]
+    fn a_read_model_passes_the_changes_of_other_kinds() {
+        let events = Events::of_read_model(&["seat:ignored".to_owned()], false);
+        assert_eq!(events.treatment(Some("waltz-changes-of(seat:ignored)")), Treatment::Apply);
+        assert_eq!(events.treatment(Some("waltz-changes-of(show)")), Treatment::Pass);
+        assert_eq!(events.treatment(Some(read_model::RESOLVED)), Treatment::Apply);
+        assert_eq!(Events::all().treatment(Some("waltz-changes-of(show)")), Treatment::Apply);
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl Application {
         match self {
             Self::Rows => Events::all(),
             Self::Accounts(_) => Events::new([Events::NONE, ORDER]),
-            Self::ReadModel { .. } => Events::of_read_model(true),
+            Self::ReadModel { .. } => Events::of_read_model(&[Numbers::KIND.to_owned()], true),
             Self::Shop(release, _) => release.events(),
         }
     }

@@ -110,7 +110,8 @@ class ReadModel:
                     await awaited(applying, "apply")
 
     def _events(self) -> list[str]:
-        events: list[str] = library.ask("read_model_events", bool(self._erasers))
+        kinds = [part.kind for part in self._parts]
+        events: list[str] = library.ask("read_model_events", kinds, bool(self._erasers))
         return events
 
     def _wrapped(self, wrap: Callable[[Callable[..., object]], Callable[..., object]]) -> ReadModel:

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::ops::Range;
 
-use waltz_core_client::read_model::RESOLVED_ERASURE;
+use waltz_core_client::read_model::{RESOLVED_ERASURE, kind_of_event};
 use waltz_core_client::{EventHash, Events, TrialReply, TrialRequest};
 use waltz_protocol::id::PartitionId;
 
@@ -73,7 +73,11 @@ impl<E> Session<E> {
                 && !is_confirmed
                 && !self.options().planted.has(MarksBug::DeclarePassedEvent)
             {
-                return Err(Error::from(DeclarationError::PassedEvent(event.to_owned())).into());
+                let passed = match kind_of_event(event) {
+                    Some(kind) => DeclarationError::PassedKind(kind.to_owned()),
+                    None => DeclarationError::PassedEvent(event.to_owned()),
+                };
+                return Err(Error::from(passed).into());
             }
             missing.extend((row.state != Some(State::Applied)).then_some(row));
         }
@@ -130,9 +134,10 @@ impl<E> Session<E> {
                     Some(State::Applied)
                         if self.options().planted.has(MarksBug::PassNewerEvent) => {}
                     Some(State::Applied) if !events.is_retired(item) => {
-                        let newer = match item {
-                            RESOLVED_ERASURE => DeclarationError::NewerErasures,
-                            _ => DeclarationError::NewerEvent(item.to_owned()),
+                        let newer = match kind_of_event(item) {
+                            Some(kind) => DeclarationError::NewerKind(kind.to_owned()),
+                            None if item == RESOLVED_ERASURE => DeclarationError::NewerErasures,
+                            None => DeclarationError::NewerEvent(item.to_owned()),
                         };
                         return Ok(Break((offset, newer.into())));
                     }

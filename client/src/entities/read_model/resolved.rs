@@ -5,7 +5,8 @@
 //!
 //! - The event is `waltz-read-model`, followed by the ids of the repairs that the marks table has to record. The
 //!   transaction's own id among them means that it is a repair, whose record has to exist already. A mere erasure has the
-//!   event `waltz-read-model-erasure`.
+//!   event `waltz-read-model-erasure`. Mere changes of a kind that the read model lacks have the event `waltz-changes-of(KIND)`,
+//!   which the database passes.
 //! - The data is a batch of these records:
 //!
 //! | header | data |
@@ -18,7 +19,7 @@
 
 use bytes::Bytes;
 use serde::de::IgnoredAny;
-use waltz_core_client::read_model::{RESOLVED, RESOLVED_ERASURE};
+use waltz_core_client::read_model::{RESOLVED, RESOLVED_ERASURE, event_of_kind};
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::record::RecordError;
 
@@ -84,6 +85,8 @@ pub(super) struct Resolved<'a> {
     pub(super) entities: Result<Vec<EntityChanges<'a>>, String>,
     pub(super) repairs: Vec<TransactionId>,
     pub(super) is_erasure: bool,
+    /// The kind whose entities the transaction changes, if the read model lacks that kind.
+    pub(super) other_kind: Option<&'a str>,
     /// Whether its changes have to be applied one at a time.
     pub(super) is_suspect: bool,
 }
@@ -138,7 +141,7 @@ impl ResolvedChange {
 impl Resolved<'_> {
     /// Returns the transaction with this content. An erasure needs its data.
     pub(super) fn rewrite(self, transaction: &Transaction) -> Result<Transaction, RecordError> {
-        let Self { entities, repairs, is_erasure, is_suspect } = self;
+        let Self { entities, repairs, is_erasure, other_kind, is_suspect } = self;
         let mut batch = Batch::new();
         match &entities {
             Ok(entities) => push_changes(&mut batch, entities, is_suspect),
@@ -155,13 +158,12 @@ impl Resolved<'_> {
         if is_erasure {
             batch.push(ERASURE, transaction.data_at_hand());
         }
-        // A read model without a function for erasures never gets their event, so that must not hide anything else.
-        let event = match is_erasure && repairs.is_empty() && entities.is_ok_and(|it| it.is_empty())
-        {
-            true => RESOLVED_ERASURE.to_owned(),
-            false => {
-                repairs.iter().fold(RESOLVED.to_owned(), |event, id| format!("{event} {}", id.0))
-            }
+        // A database may pass the first two events, so they must not hide anything else.
+        let has_nothing_else = repairs.is_empty() && entities.is_ok_and(|it| it.is_empty());
+        let event = match other_kind {
+            _ if has_nothing_else && is_erasure => RESOLVED_ERASURE.to_owned(),
+            Some(kind) if has_nothing_else => event_of_kind(kind),
+            _ => repairs.iter().fold(RESOLVED.to_owned(), |event, id| format!("{event} {}", id.0)),
         };
         transaction.with_content(event, &Bytes::from(batch))
     }

@@ -189,7 +189,16 @@ impl Resolver {
         }
         let is_erasure = transaction.event() == Some(ERASURE)
             && !self.planted.has(ClientBug::ReadModelDropsErasures);
-        Resolved { entities, repairs: repair_ids, is_erasure, is_suspect }.rewrite(transaction)
+        let other_kind = self.other_kind(transaction);
+        Resolved { entities, repairs: repair_ids, is_erasure, other_kind, is_suspect }
+            .rewrite(transaction)
+    }
+
+    /// Returns the kind whose entities a transaction changes, if the read model lacks that kind.
+    fn other_kind<'a>(&self, transaction: &'a Transaction) -> Option<&'a str> {
+        let kind = transaction.label(format::CHANGES).or(transaction.event())?;
+        let is_other = self.kinds.iter().all(|own| own != kind);
+        (is_other && !format::named_keys(kind, transaction).is_empty()).then_some(kind)
     }
 
     fn is_skipped(&self, place: Place) -> bool {
@@ -404,6 +413,18 @@ mod tests {
     fn an_erasure_keeps_its_place_among_the_changes() {
         let log = log_of([transfer(), AppendRequest::new("ada").event(ERASURE), transfer()]);
         assert_eq!(resolve(&log, 3), ["b=5 a=-5 b=1", "erase:ada", "b=5 a=-5 b=1"]);
+    }
+
+    #[test]
+    fn only_changes_of_another_kind_get_the_event_of_that_kind() {
+        let card = || format::changing("card", &["a".to_owned()], Batch::new());
+        let tagged = AppendRequest::new("").event("card").append_lock(A.exact_lock());
+        let log = log_of([card(), transfer(), tagged, card().append_lock(A.exact_lock())]);
+        let resolver = Resolver::new(vec!["account".to_owned()], None, Mark::NONE);
+        let resolved = log.iter().map(|one| resolver.resolve(one, &[], false).unwrap());
+        let events = Vec::from_iter(resolved.map(|one| one.event().unwrap().to_owned()));
+        let applied = "waltz-read-model";
+        assert_eq!(events, ["waltz-changes-of(card)", applied, applied, applied]);
     }
 
     #[test]

@@ -153,7 +153,7 @@ public final class ReadModel {
     }
 
     List<String> events() {
-        List<?> events = (List<?>) Native.LIBRARY.ask("read_model_events", !erasers.isEmpty());
+        List<?> events = (List<?>) Native.LIBRARY.ask("read_model_events", kinds(), !erasers.isEmpty());
         return events.stream().map(String.class::cast).toList();
     }
 
