@@ -1,7 +1,7 @@
 """Tools for testing applications: an in-process cluster, checks, a key store, and transactions, decisions and jobs."""
 
 from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
 from ._clients.entity import Entity
@@ -155,9 +155,10 @@ class TestCluster(InProcessCluster):
         """Stops all nodes as a crash would, and starts them again."""
         self._native.ask("restart")
 
-    def advance_clock(self, seconds: float) -> None:
+    def advance_clock(self, seconds: float | timedelta) -> None:
         """Moves the cluster's date forward, so that timers fire. The nodes restart, as for `restart`."""
-        self._native.ask("advance_clock", micros(seconds))
+        time = seconds.total_seconds() if isinstance(seconds, timedelta) else seconds
+        self._native.ask("advance_clock", micros(time))
 
     def stop_nodes(self) -> None:
         """Stops all nodes as a crash would, until `start_nodes`."""

@@ -61,8 +61,8 @@ pub enum EntityError {
     /// A transaction in the entity's history can't be decoded or applied as changes of this entity type.
     #[error(
         "transaction {id} of partition {partition} has a change that this program can't read: {reason}; \
-         if a newer version wrote it, upgrade this one; otherwise skip or replace it with `repair`, and give \
-         future transactions that are not changes the label `waltz-changes=none`"
+         if a newer version wrote it, upgrade this one; if an older one did, give each new field a default; otherwise \
+         skip or replace it with `repair`, and give future transactions that are not changes the label `waltz-changes=none`"
     )]
     Unreadable {
         /// The partition.

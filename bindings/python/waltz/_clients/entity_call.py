@@ -61,7 +61,7 @@ class Call:
                 encoded = [encode_all(codec, its, decoded) for codec, its in zip(codecs, changes, strict=True)]
             else:
                 raise TypeError(f"`decide` has to return {len(states)} lists of changes, one for each entity")
-            answer = encode(self._value).decode() if self.stores_answer else None
+            answer = _stored_answer(self._value) if self.stores_answer else None
             if attachments is not None:
                 attachments._finish()
             return encoded, answer, False
@@ -102,3 +102,10 @@ class Condition(Call):
         except BaseException as error:
             self._error = error
             return None
+
+
+def _stored_answer(value: object) -> str:
+    try:
+        return encode(value).decode()
+    except TypeError as error:
+        raise TypeError(f"with `store_answer`, the value of `decide` has to be plain JSON: {error}") from error

@@ -104,8 +104,12 @@ def members(drafts: Draft | Iterable[Draft]) -> list[Draft]:
     group = [drafts] if isinstance(drafts, Draft) else list(drafts)
     if not group:
         raise ValueError("a group needs at least one transaction")
-    if not all(isinstance(draft, Draft) for draft in group):
-        raise TypeError("each transaction of a group has to be a `waltz.Draft`")
+    for draft in group:
+        if not isinstance(draft, Draft):
+            raise TypeError(
+                f"each transaction of a group has to be a `waltz.Draft`, not a `{type(draft).__name__}`. "
+                "A timer gives one from `after`, `at` or `cancel`"
+            )
     return group
 
 

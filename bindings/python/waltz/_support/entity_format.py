@@ -8,9 +8,10 @@ def kind_of(entity_type: type) -> str:
     """Pydantic and classes with slots keep an annotated `kind` out of the class, so only an instance shows it."""
     kind = getattr(entity_type, "kind", None)
     if not isinstance(kind, str):
-        kind = entity_type().kind
+        kind = getattr(entity_type(), "kind", None)
     if not isinstance(kind, str):
-        raise ValueError(f"the `kind` of {entity_type.__name__} has to be a string, not {kind!r}")
+        name = entity_type.__name__
+        raise ValueError(f'the `kind` of {name} has to be a string, not {kind!r}. Add `kind = "{name.lower()}"` to it')
     return kind
 
 
