@@ -28,15 +28,20 @@ GROWTH_BOUND = 2
 Results = dict[str, tuple[Cost, Cost]]
 
 
-def measure(one: Row, scale: float, rounds: int) -> tuple[Cost, Cost]:
-    """The cheapest of all rounds, for the small input and the large one."""
+def measure(one: Row, scale: float) -> tuple[Cost, Cost]:
+    """The cost of the small input and of the large one."""
 
     def once(size):
         cost = one.run(size)
         return asyncio.run(cost) if asyncio.iscoroutine(cost) else cost
 
     small = max(1, round(one.size * scale / 10))
-    return tuple(min((once(size) for _ in range(rounds)), key=lambda cost: cost.each) for size in (small, 10 * small))
+    return once(small), once(10 * small)
+
+
+def cheapest(*rounds: tuple[Cost, Cost]) -> tuple[Cost, Cost]:
+    small, large = (min(costs, key=lambda cost: cost.each) for costs in zip(*rounds, strict=True))
+    return small, large
 
 
 def figure(value: float) -> str:
@@ -95,11 +100,13 @@ def main() -> int:
     logging.getLogger("waltz").setLevel(logging.ERROR)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     with CLEANUP:
-        for name in names:
+        # A machine can be slow for a minute, so a row's rounds are as far apart as possible.
+        for name in names * given.rounds:
             began = time.monotonic()
             try:
-                results[name] = measure(ROWS[name], given.scale, given.rounds)
-                note = f"{figure(1e6 * results[name][1].each)} µs"
+                costs = measure(ROWS[name], given.scale)
+                results[name] = cheapest(costs, results.get(name, costs))
+                note = f"{figure(1e6 * costs[1].each)} µs"
             except Skipped as reason:
                 note = f"skipped: {reason}"
             except Exception as error:

@@ -109,9 +109,9 @@ def py_connect(count):
 
 @row("idle-node", 100, "redis-idle", unit="second")
 @row("idle-client", 100, "redis-idle", unit="second", has_client=True)
-@row("idle-worker", 100, "redis-idle", unit="second", has_client=True, has_worker=True, bound=None)
+@row("idle-worker", 100, "redis-idle", unit="partition second", has_client=True, has_worker=True)
 def idle(partitions, has_client=False, has_worker=False):
-    """An idle Redis has no client, while a worker watches each of its 100 partitions."""
+    """A worker watches each partition, so its time counts for each. The time of a node or client must not grow."""
     with Node("--partitions", partitions) as own, contextlib.ExitStack() as stack:
         if has_client:
             client = stack.enter_context(own.connect(callbacks=Reader()))
@@ -119,6 +119,6 @@ def idle(partitions, has_client=False, has_worker=False):
         if has_worker:
             client.worker("sweep", events=["job"])(lambda job: None)
         time.sleep(1)
-        with timed(2, servers=[own]) as cost:
+        with timed(2 * partitions if has_worker else 2, servers=[own]) as cost:
             time.sleep(2)
     return cost
