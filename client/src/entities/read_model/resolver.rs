@@ -336,6 +336,7 @@ fn original_changes(
 
 #[cfg(test)]
 mod tests {
+    use waltz_core_client::read_model::kind_of_event;
     use waltz_protocol::locks::{LockKind, PartitionLocalLock};
 
     use super::super::{ReadModelStep, repairs_of_resolved, steps_of_resolved};
@@ -392,6 +393,9 @@ mod tests {
         resolver.learn(&log[..known], Mark::before(TransactionId(known as u64)));
         let describe = |(index, transaction)| {
             let resolved = resolver.resolve(transaction, &log[..index], false).unwrap();
+            if let Some(kind) = resolved.event().and_then(kind_of_event) {
+                return format!("pass:{kind}");
+            }
             let content = (partition, resolved.event(), resolved.data_at_hand());
             let Ok(steps) = steps_of_resolved([content]) else { return "unreadable".to_owned() };
             let steps = steps.into_iter().flat_map(|step| match step {
@@ -467,7 +471,7 @@ mod tests {
             tagged.clone().label(format::CHANGES, "none"),
             tagged,
         ]);
-        assert_eq!(resolve(&log, log.len()), ["", "", "", "", "", "a=7"]);
+        assert_eq!(resolve(&log, log.len()), ["pass:show", "", "", "", "", "a=7"]);
     }
 
     #[test]
