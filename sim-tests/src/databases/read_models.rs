@@ -46,6 +46,7 @@ use crate::workloads::{Stage, TIMEOUT, service_host};
 const KEYS: [[&str; 2]; 4] = [["a1", "a2"], ["b1", "b2"], ["c1", "c2"], ["d1", "d2"]];
 const CALLERS: usize = 2;
 const ERASURE: &str = "waltz-erased";
+const REPAIR: &str = "waltz-repair";
 const PERSON: &str = "person";
 /// The number in an event that is only tagged with an entity's key.
 const TAGGED: i64 = 30;
@@ -368,7 +369,7 @@ impl Instance {
         }
     }
 
-    /// Repairs all entities, and compares the read model with them. Returns `false` if the operator had to step in first.
+    /// Repairs all entities, and compares the read model with them. Returns `false` if the comparison has to be repeated.
     async fn judge(self, may_stop: bool) -> bool {
         let Truth { states, ends } = loop {
             match self.read_entities().await {
@@ -395,6 +396,9 @@ impl Instance {
                 let is_skipped = |number: u32| number >= TOO_LARGE && number.is_multiple_of(2);
                 let expected = state.iter().filter(|number| !is_skipped(**number));
                 if is_here && !applied.eq(expected.map(|number| i64::from(*number))) {
+                    if self.may_be_repaired_after(key, end).await {
+                        return false;
+                    }
                     self.database
                         .report(format!("the read model of {key} differs from the entity"));
                 }
@@ -413,6 +417,16 @@ impl Instance {
             }
         }
         true
+    }
+
+    /// A killed instance's repair can commit after the entities were read. The read model then has its changes in the place
+    /// of an earlier transaction.
+    async fn may_be_repaired_after(&self, key: &str, end: Mark) -> bool {
+        let repairs =
+            Query::new().event(REPAIR).lock(PartitionLocalLock::keyed(Numbers::KIND, key));
+        let later = HistoryOptions::new().after(end);
+        let found = self.client.history_with(self.entities.partition(key), &repairs, later).await;
+        !found.is_ok_and(|found| found.transactions.is_empty())
     }
 
     /// Returns `None` if an entity needed a repair, a call has failed, or the log has grown meanwhile.

@@ -288,6 +288,11 @@ fn a_tagged_event_does_not_tell_a_read_model_the_key_of_a_lock() {
 }
 
 #[test]
+fn a_read_model_has_a_repair_that_commits_after_its_instance_was_killed() {
+    assert_passes("read-models", 1, 664_906_669..664_906_670);
+}
+
+#[test]
 fn clients_never_mix_up_histories_after_forced_recoveries_and_restores() {
     assert_passes("disasters", 1, 0..40);
 }
