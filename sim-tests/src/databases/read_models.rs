@@ -44,9 +44,10 @@ use crate::workloads::{Stage, TIMEOUT, service_host};
 
 /// The keys of each pair have the same home.
 const KEYS: [[&str; 2]; 4] = [["a1", "a2"], ["b1", "b2"], ["c1", "c2"], ["d1", "d2"]];
+/// Another key with each of those homes. No mistake blocks these entities.
+const SPARE_KEYS: [&str; 4] = ["a0", "b0", "c0", "d0"];
 const CALLERS: usize = 2;
 const ERASURE: &str = "waltz-erased";
-const REPAIR: &str = "waltz-repair";
 const PERSON: &str = "person";
 /// The number in an event that is only tagged with an entity's key.
 const TAGGED: i64 = 30;
@@ -369,8 +370,9 @@ impl Instance {
         }
     }
 
-    /// Repairs all entities, and compares the read model with them. Returns `false` if the comparison has to be repeated.
+    /// Repairs all entities, and compares the read model with them. Returns `false` if the operator had to step in first.
     async fn judge(self, may_stop: bool) -> bool {
+        self.outlast_killed_instances().await;
         let Truth { states, ends } = loop {
             match self.read_entities().await {
                 Some(truth) => break truth,
@@ -396,9 +398,6 @@ impl Instance {
                 let is_skipped = |number: u32| number >= TOO_LARGE && number.is_multiple_of(2);
                 let expected = state.iter().filter(|number| !is_skipped(**number));
                 if is_here && !applied.eq(expected.map(|number| i64::from(*number))) {
-                    if self.may_be_repaired_after(key, end).await {
-                        return false;
-                    }
                     self.database
                         .report(format!("the read model of {key} differs from the entity"));
                 }
@@ -419,14 +418,14 @@ impl Instance {
         true
     }
 
-    /// A killed instance's repair can commit after the entities were read. The read model then has its changes in the place
-    /// of an earlier transaction.
-    async fn may_be_repaired_after(&self, key: &str, end: Mark) -> bool {
-        let repairs =
-            Query::new().event(REPAIR).lock(PartitionLocalLock::keyed(Numbers::KIND, key));
-        let later = HistoryOptions::new().after(end);
-        let found = self.client.history_with(self.entities.partition(key), &repairs, later).await;
-        !found.is_ok_and(|found| found.transactions.is_empty())
+    /// Commits a decision in each partition. A mistake or a repair that a killed instance has left at a server commits before
+    /// that, so it can't outdate the comparison.
+    async fn outlast_killed_instances(&self) {
+        for key in SPARE_KEYS {
+            while self.entities.decide(key, |_| Ok::<_, Infallible>((vec![1], ()))).await.is_err() {
+                sleep(PAUSE).await;
+            }
+        }
     }
 
     /// Returns `None` if an entity needed a repair, a call has failed, or the log has grown meanwhile.

@@ -288,8 +288,9 @@ fn a_tagged_event_does_not_tell_a_read_model_the_key_of_a_lock() {
 }
 
 #[test]
-fn a_read_model_has_a_repair_that_commits_after_its_instance_was_killed() {
+fn a_repair_or_a_mistake_may_commit_after_its_instance_was_killed() {
     assert_passes("read-models", 1, 664_906_669..664_906_670);
+    assert_passes("read-models", 1, 776_671_884..776_671_885);
 }
 
 #[test]
