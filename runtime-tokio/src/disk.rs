@@ -4,7 +4,7 @@
 //! however the process exits.
 //!
 //! Writes go through the page cache, and large writes don't stay in it. `O_DIRECT` and `io_uring` are no faster:
-//! `benches/journal/` implements both, and `docs/performance.md` has the figures.
+//! `docs/performance.md` has the figures.
 
 mod descriptor;
 mod entries;
