@@ -100,6 +100,11 @@ def test_an_sqlite_database_in_memory_outlives_idle_connections(transactions):
         assert database.position(0).mark == 2
 
 
+def test_an_sqlite_database_that_only_one_connection_can_see_is_refused():
+    with pytest.raises(ValueError, match="use a file instead"), database_of(lambda: sqlite3.connect(":memory:")):
+        pass
+
+
 UNDER_GEVENT = """
 from gevent import monkey
 monkey.patch_all()

@@ -82,6 +82,17 @@ def _inspect(connect: Callable[[], Any], dialect: str | None, seconds: float) ->
         return watch.detached(inspect, lambda _: None)
 
 
+def _require_shared_memory(connect: Callable[[], Any]) -> None:
+    """Refuses an SQLite database in memory unless a new connection sees the tables that another one has created."""
+    with contextlib.closing(connect()) as connection:
+        tables, _ = execute_on(connection, "SELECT name FROM sqlite_master")
+    if tables == 0:
+        raise ValueError(
+            "Waltz needs several connections to the same database, but each connection to SQLite's `:memory:` gets an "
+            "empty one: use a file instead"
+        )
+
+
 def _is_server_down(error: Exception) -> bool:
     is_of_sqlite = type(error).__module__ == "sqlite3"
     return not is_of_sqlite and describe(error, from_driver=True).kind in ("connection", "operational")
@@ -246,6 +257,8 @@ class Database(MarksCallbacks[_Lease]):
         finally:
             # Servers often fork after this point. SQLite's file locks break if a connection is open then.
             pools.get().clear()
+        if is_in_memory:
+            _require_shared_memory(connect)
 
     def _prepare(self, connect: Callable[[], Any], dialect: str | None, seconds: float, tables: list[str]) -> None:
         """Does what the constructor could not do without the server."""
