@@ -79,6 +79,8 @@ impl Appends {
                 true
             }
             Err(AppendError::Refused(RefusedAppend::Server(AppendRefusal::Full))) => false,
+            // A busy machine can cause a failover. The test later checks that the log has only acknowledged appends.
+            Err(AppendError::Failed(_)) => true,
             Err(error) => panic!("{number}: {error}"),
         }
     }
