@@ -18,7 +18,7 @@ def test_the_reports_of_the_page(site: Site) -> None:
     (site.path / "export.properties").write_text(export)
     (site.path / "plugins").symlink_to(BUILT / "plugins")
     connect = "org.apache.kafka.connect.cli.ConnectStandalone"
-    site.spawn("connect", *QUICK_JAVA, "-cp", f"{BUILT}/connect/*", connect, "worker.properties", "export.properties")
+    site.spawn("connect", *QUICK_JAVA, connect, "worker.properties", "export.properties")
 
     (site.path / "report.sql").write_text(sql)
     local = ["rest.bind-address", "jobmanager.bind-host", "taskmanager.bind-host"]
