@@ -9,6 +9,10 @@ use waltz_admin::command::{exit, logging};
 use waltz_server::cli::args::{Cli, Command, without_secrets};
 use waltz_server::cli::{self, usage};
 
+/// The system's allocator takes a quarter of the time of an HTTP request.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// How long a node that has ended waits for standard error to take its last lines.
 const LAST_LINES: Duration = Duration::from_secs(2);
 
