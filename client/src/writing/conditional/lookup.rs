@@ -40,7 +40,30 @@ pub(super) struct Found {
     pub(super) may_conflict: bool,
 }
 
+impl Found {
+    /// The end of the range that was searched, if nothing in it stands in an append's way.
+    pub(super) fn clear_upto(&self) -> Option<Mark> {
+        let Self { request, conflict, upto, may_conflict } = self;
+        (request.is_none() && conflict.is_none() && !may_conflict).then_some(*upto)
+    }
+}
+
 impl Lookup<'_> {
+    /// The size of its queries, as a request counts it.
+    pub(super) fn parts(&self) -> usize {
+        self.name.iter().chain(&self.conflicts).map(Query::parts).sum()
+    }
+
+    /// Returns a lookup that finds all that these do. They must have the client and the partition of this one.
+    pub(super) fn of_all<'a>(&self, all: impl Iterator<Item = &'a Self> + Clone) -> Self
+    where
+        Self: 'a,
+    {
+        let name = all.clone().filter_map(|one| one.name.clone()).reduce(Query::or);
+        let conflict = all.flat_map(|one| &one.conflicts).cloned().reduce(Query::or);
+        Self { name, conflicts: Vec::from_iter(conflict), ..*self }
+    }
+
     /// Finds the cause of a conflict that a server has reported for the mark `at`.
     pub(super) async fn explain(
         &self,

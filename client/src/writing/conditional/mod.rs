@@ -22,6 +22,7 @@
 //! Everything before `at` is committed, so no attempt can appear there later. In a log with a window for names, the
 //! search leaves out trimmed transactions whose names have expired (`window.rs`).
 
+mod lists;
 mod lookup;
 mod shared_search;
 pub(crate) mod window;
@@ -29,7 +30,6 @@ pub(crate) mod window;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use futures_util::future::join_all;
 use waltz_core_client::{Conflict, Draft, Searched};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
@@ -49,8 +49,6 @@ use crate::writing::submission::Append;
 const NEWER_MARKS: usize = 8;
 /// This keeps a query below its size limit.
 const LOCKS_PER_SEARCH: usize = 1024;
-/// How many of the appends that run together search at once. Without an index, each needs a connection of its own.
-const SEARCHES_AT_ONCE: usize = 64;
 const TOO_FAST: &str = "its mark is older than the server's lock window, and the log grows faster than it can be searched; append it again";
 
 /// The result of [`Client::append_once`].
@@ -60,6 +58,12 @@ pub struct AppendedOnce {
     pub id: TransactionId,
     /// Whether an earlier attempt has appended it.
     pub is_repeated: bool,
+}
+
+impl AppendedOnce {
+    fn repeated(id: TransactionId) -> Self {
+        Self { id, is_repeated: true }
+    }
 }
 
 impl Client {
@@ -224,13 +228,6 @@ fn conflict_queries(
     locks.chunks(LOCKS_PER_SEARCH).filter_map(any_of).chain(unless.cloned()).collect()
 }
 
-async fn search_in_turns(searches: Vec<impl Future<Output = ()>>) {
-    let mut searches = searches.into_iter();
-    while searches.len() > 0 {
-        join_all(searches.by_ref().take(SEARCHES_AT_ONCE)).await;
-    }
-}
-
 /// Each partition's newest inexact conflict. The server's lock window probably does not reach further back.
 #[derive(Default)]
 struct WindowStarts(Mutex<BTreeMap<PartitionId, Mark>>);
@@ -314,7 +311,10 @@ impl<'a> ConditionalAppend<'a> {
     /// # Errors
     /// As for [`Client::append_once`].
     pub async fn run(mut self) -> Result<AppendedOnce, OnceError> {
-        let mut outcome = self.prepare().await;
+        let mut outcome = match self.look_back().await {
+            None => self.catch_up().await,
+            ended => ended,
+        };
         loop {
             match outcome {
                 Some(outcome) => return outcome,
@@ -323,44 +323,13 @@ impl<'a> ConditionalAppend<'a> {
         }
     }
 
-    /// Runs several appends in rounds. Each round searches for all of them at once, and then sends them in their order.
-    pub async fn run_together(mut all: Vec<Self>) -> Vec<Result<AppendedOnce, OnceError>> {
-        let mut outcomes = vec![None; all.len()];
-        let mut open = Vec::from_iter(all.iter_mut().zip(&mut outcomes));
-        let mut preparing = Vec::new();
-        for (append, outcome) in open.iter_mut().filter(|(append, _)| append.confirms) {
-            preparing.push(async { **outcome = append.prepare().await });
-        }
-        search_in_turns(preparing).await;
-        loop {
-            open.retain(|(_, outcome)| outcome.is_none());
-            if open.is_empty() {
-                return outcomes.into_iter().flatten().collect();
-            }
-            let sent = Vec::from_iter(open.iter().map(|(append, _)| append.send()));
-            let mut judging = Vec::new();
-            for ((append, outcome), sent) in open.iter_mut().zip(sent) {
-                match sent.await {
-                    Ok(id) => **outcome = Some(Ok(AppendedOnce { id, is_repeated: false })),
-                    failed => judging.push(async { **outcome = append.judge(failed).await }),
-                }
-            }
-            search_in_turns(judging).await;
-        }
+    /// Searches for an earlier attempt before the request's mark. Returns an outcome if nothing is to be sent.
+    async fn look_back(&self) -> Option<Outcome> {
+        let earlier = self.attempt_before_mark().await.transpose()?;
+        Some(earlier.map(AppendedOnce::repeated))
     }
 
-    /// Does the searches that precede the first send. Returns an outcome if nothing is to be sent.
-    async fn prepare(&mut self) -> Option<Outcome> {
-        let earlier = match self.look_back().await {
-            Ok(None) => self.catch_up().await,
-            Ok(earlier) => earlier,
-            Err(error) => return Some(Err(error)),
-        };
-        earlier.map(|id| Ok(AppendedOnce { id, is_repeated: true }))
-    }
-
-    /// Searches for an earlier attempt before the request's mark.
-    async fn look_back(&self) -> Result<Option<TransactionId>, OnceError> {
+    async fn attempt_before_mark(&self) -> Result<Option<TransactionId>, OnceError> {
         let Lookup { client, partition, .. } = self.lookup;
         let Some(at) = self.request.at.filter(|_| self.lookup.name.is_some()) else {
             return Ok(None);
@@ -376,19 +345,22 @@ impl<'a> ConditionalAppend<'a> {
         Ok(found.map_err(OnceError::Search)?.request)
     }
 
-    /// Advances a mark that is older than the server's lock window, which saves a refused send. Returns an earlier
-    /// attempt. After a conflict or a failed search the mark stays, and the server has the first word.
-    async fn catch_up(&mut self) -> Option<TransactionId> {
+    /// The range between the request's mark and the start of the server's lock window, if the mark is older.
+    fn gap(&self) -> Option<(Mark, Mark)> {
         let Lookup { client, partition, ref name, ref conflicts } = self.lookup;
         let is_checked = name.is_some() || !conflicts.is_empty();
         let at = self.request.at.filter(|_| self.confirms && is_checked)?;
         let start = client.shared.extensions.get::<WindowStarts>().lock().get(&partition).copied();
-        let start = start.filter(|start| at < *start)?;
+        Some((at, start.filter(|start| at < *start)?))
+    }
+
+    /// Advances a mark that is older than the server's lock window, which saves a refused send. Returns an outcome if it
+    /// finds an earlier attempt. After a conflict or a failed search the mark stays, and the server has the first word.
+    async fn catch_up(&mut self) -> Option<Outcome> {
+        let (at, start) = self.gap()?;
         let found = self.in_time(Box::pin(self.lookup.search(at, start, true))).await.ok()?;
-        if let Found { request: None, conflict: None, may_conflict: false, upto } = found {
-            self.request.at = Some(upto);
-        }
-        found.request
+        self.request.at = found.clear_upto().or(self.request.at);
+        found.request.map(|id| Ok(AppendedOnce::repeated(id)))
     }
 
     fn send(&self) -> Append {
@@ -418,9 +390,7 @@ impl<'a> ConditionalAppend<'a> {
             client.shared.extensions.get::<WindowStarts>().lock().insert(partition, id.mark());
         }
         let error = match self.in_time(Box::pin(self.lookup.explain(at, conflict))).await {
-            Ok(Found { request: Some(id), .. }) => {
-                return Some(Ok(AppendedOnce { id, is_repeated: true }));
-            }
+            Ok(Found { request: Some(id), .. }) => return Some(Ok(AppendedOnce::repeated(id))),
             Ok(Found { conflict: Some((id, lock)), .. }) => {
                 AppendError::Conflict { id, lock, exact: true }
             }
