@@ -28,6 +28,8 @@ use super::writer_check::WriterCheck;
 
 /// How long a client stays whose token nobody uses.
 const IDLE: Duration = Duration::from_secs(600);
+/// How often requests look for clients that are lost or idle.
+const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// How long to wait for a partition that nobody serves at the moment.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often to look whether somebody does.
@@ -37,7 +39,13 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(super) struct Callers {
     config: ClientConfig,
-    slots: Mutex<HashMap<Who, CallerSlot>>,
+    slots: Mutex<Slots>,
+}
+
+#[derive(Debug)]
+struct Slots {
+    all: HashMap<Who, CallerSlot>,
+    swept: Instant,
 }
 
 /// A token, if one was presented, and the log that its bearer asks about.
@@ -56,7 +64,7 @@ struct CallerSlot {
 
 impl Callers {
     pub(super) fn new(config: ClientConfig) -> Self {
-        Self { config, slots: Mutex::default() }
+        Self { config, slots: Mutex::new(Slots { all: HashMap::new(), swept: Instant::now() }) }
     }
 
     /// The client of a log that presents this token, or none.
@@ -69,12 +77,29 @@ impl Callers {
         log: &str,
     ) -> Result<Arc<Caller>, Refusal> {
         let who = Who { token, log: log.to_owned() };
+        match self.connected(&who) {
+            Some(caller) => Ok(caller),
+            // Without the box, the future of every request would have room for a connection attempt.
+            None => Box::pin(self.connect(who)).await,
+        }
+    }
+
+    /// Returns a usable client without looking at the others, unless a sweep is due.
+    fn connected(&self, who: &Who) -> Option<Arc<Caller>> {
+        let now = Instant::now();
+        let Slots { all, swept } = &mut *lock(&self.slots);
+        let slot = all.get_mut(who).filter(|_| now - *swept < SWEEP_EVERY)?;
+        slot.used = now;
+        slot.caller.get().filter(|caller| !caller.is_lost()).cloned()
+    }
+
+    async fn connect(&self, who: Who) -> Result<Arc<Caller>, Refusal> {
         let caller = self.slot(&who);
-        match caller.get_or_try_init(|| Caller::connect(self.config(&who), log)).await {
+        match caller.get_or_try_init(|| Caller::connect(self.config(&who), &who.log)).await {
             Ok(caller) => Ok(caller.clone()),
             Err(refusal) => {
                 // Guesses take no memory.
-                lock(&self.slots).retain(|_, slot| !Arc::ptr_eq(&slot.caller, &caller));
+                lock(&self.slots).all.retain(|_, slot| !Arc::ptr_eq(&slot.caller, &caller));
                 Err(self.real_cause(&who, refusal).await)
             }
         }
@@ -123,21 +148,23 @@ impl Callers {
     /// Has the next request with this token about this log connect anew: the cluster may not talk to its client
     /// any more, as when the token was taken back. Returns whether that client has lost its role or its log.
     pub(super) fn forget(&self, token: Option<Secret>, log: String) -> bool {
-        let slot = lock(&self.slots).remove(&Who { token, log });
+        let slot = lock(&self.slots).all.remove(&Who { token, log });
         slot.is_some_and(|slot| slot.caller.get().is_some_and(|caller| caller.client.is_spent()))
     }
 
+    /// Drops the clients that are lost or idle, and returns the slot of this one.
     fn slot(&self, who: &Who) -> Arc<OnceCell<Arc<Caller>>> {
         let now = Instant::now();
-        let mut slots = lock(&self.slots);
-        slots.retain(|_, slot| {
+        let Slots { all, swept } = &mut *lock(&self.slots);
+        *swept = now;
+        all.retain(|_, slot| {
             let is_lost = slot.caller.get().is_some_and(|caller| caller.is_lost());
             // A slot stays empty when its request was cancelled while the client connected.
             let is_stale = now - slot.used > IDLE || !slot.caller.initialized();
             let is_unused = is_stale && Arc::strong_count(&slot.caller) == 1;
             !is_lost && !is_unused
         });
-        let slot = slots
+        let slot = all
             .entry(who.clone())
             .or_insert_with(|| CallerSlot { used: now, caller: Arc::default() });
         slot.used = now;
@@ -254,9 +281,13 @@ impl Caller {
     /// # Errors
     /// When there is no such partition, or nobody serves it for too long.
     pub(super) async fn follow(&self, partition: PartitionId) -> Result<Followed, Refusal> {
-        if let Some(followed) = self.logs.chosen(partition) {
-            return Ok(followed);
+        match self.logs.chosen(partition) {
+            Some(followed) => Ok(followed),
+            None => Box::pin(self.begin_to_follow(partition)).await,
         }
+    }
+
+    async fn begin_to_follow(&self, partition: PartitionId) -> Result<Followed, Refusal> {
         let log = self.log_of(partition).await?;
         let end = self.end_of(partition).await?;
         // Each choice has all earlier ones in it. The client only takes note of it meanwhile.

@@ -16,7 +16,6 @@ use waltz_client::{PartitionId, PartitionLocalLock};
 use super::answer::json;
 use super::bounds::{IDEMPOTENCY_KEY_BYTES, REQUEST_NAME_BYTES};
 use super::callers::Caller;
-use super::history::PartitionReader;
 use super::parse::check_length;
 use super::query::Query;
 use super::refusal::Refusal;
@@ -122,7 +121,7 @@ pub(super) async fn look_up(
     query.one("since", str::parse::<LogMark>)?;
     query.end()?;
     check_name("`name`", &name, IDEMPOTENCY_KEY_BYTES)?;
-    let reader = PartitionReader::new(caller, partition, caller.log_of(partition).await?, false);
+    let (log, _) = caller.follow(partition).await?;
     // Quotes are a part of a `request`, but not of a header's key.
     let key = unquoted(&name);
     let mut names = vec![waltz_client::RequestName::new(&name)];
@@ -139,5 +138,5 @@ pub(super) async fn look_up(
     let id = timeout(LOOKUP_TIMEOUT, search)
         .await
         .map_err(|_| Refusal::later("the log could not be searched in time; try again"))??;
-    Ok(json(&Lookup { committed: id.is_some(), id: id.map(|id| id.0), log: reader.log() }))
+    Ok(json(&Lookup { committed: id.is_some(), id: id.map(|id| id.0), log: log.to_string() }))
 }

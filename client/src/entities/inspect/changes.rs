@@ -210,11 +210,20 @@ impl Inspector {
         entity: &EntityId,
         options: PageOptions,
     ) -> Result<ChangePage, InspectError> {
+        self.changes_in(self.locate(entity).await?, entity, options).await
+    }
+
+    /// Like [`Self::changes`], for a caller that has the result of [`Self::locate`].
+    #[doc(hidden)]
+    pub async fn changes_in(
+        &self,
+        partition: Option<PartitionId>,
+        entity: &EntityId,
+        options: PageOptions,
+    ) -> Result<ChangePage, InspectError> {
         check_limit(options.limit)?;
         let (client, name) = (&self.client, entity.name());
-        let Some(partition) = self.locate(entity).await? else {
-            return Ok(ChangePage::default());
-        };
+        let Some(partition) = partition else { return Ok(ChangePage::default()) };
         let end = client.searched_end(partition).await?;
         let newest = options.cursor.map_or(options.after, |it| it.version.max(options.after));
         if newest > end {

@@ -80,11 +80,12 @@ pub(in crate::http) async fn changes(
     let (page, version) = in_time(async {
         // A mark of another log is reported first, because it explains any other error.
         let mut log = None;
-        if let Some(partition) = inspector.locate(&entity).await? {
-            let id = caller.log_of(partition).await?;
+        let partition = inspector.locate(&entity).await?;
+        if let Some(partition) = partition {
+            let (id, _) = caller.follow(partition).await?;
             log.insert(PartitionReader::new(caller, partition, id, names_log)).take(after).await?;
         }
-        let page = inspector.changes(&entity, options).await?;
+        let page = inspector.changes_in(partition, &entity, options).await?;
         let version = log.map_or_else(|| page.version.to_string(), |log| log.write(page.version));
         Ok::<_, Refusal>((page, version))
     })
