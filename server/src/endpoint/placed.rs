@@ -72,7 +72,7 @@ impl<S> Placed<S> {
         Self { input: Input::OpenUntil(Box::pin(shutdown.begun())), ..self }
     }
 
-    /// Lets the thread's other connections run whenever a write has reached this size.
+    /// Lets the thread's other connections, and other threads on its processor, run whenever a write has reached this size.
     #[cfg(feature = "http")]
     pub(crate) fn write_in_turns_of(&mut self, bytes: usize) {
         self.turn_bytes = bytes;
@@ -134,6 +134,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Placed<S> {
         let parts = first_bytes(parts, self.turn_bytes);
         let written = Pin::new(&mut self.stream).poll_write_vectored(cx, &parts);
         if matches!(written, Poll::Ready(Ok(bytes)) if bytes == self.turn_bytes) {
+            std::thread::yield_now();
             self.pause = Some(Box::pin(yield_now()));
         }
         self.heed(cx, written, || Err(io::ErrorKind::TimedOut.into()))

@@ -38,6 +38,7 @@ mod log;
 mod many;
 mod operations;
 mod overview;
+mod page_json;
 mod parse;
 mod path_params;
 mod posted_query;
@@ -73,7 +74,7 @@ use crate::listener::HttpListener;
 use crate::own_client;
 
 /// The most bytes of one write. Copying a whole page into its socket would hold up all other requests for milliseconds.
-const WRITE_BYTES: usize = 256 << 10;
+const WRITE_BYTES: usize = 64 << 10;
 
 /// How long a connection may be silent: longer than any answer is waited for, and than load balancers keep one
 /// that they may use again, usually a minute.

@@ -6,11 +6,8 @@ use std::time::Duration;
 use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use axum::response::Response;
-use serde::Serialize;
 use tokio::sync::watch;
-use tokio::task::yield_now;
 use tokio::time::{Instant, timeout_at};
-use waltz_admin::json::{push_json_line, push_object};
 use waltz_admin::values::log_mark::{LogMark, reach};
 use waltz_client::{
     CreationId, HistoryOptions, Mark, PartitionId, Query as LogQuery, Transaction, TransactionId,
@@ -25,9 +22,10 @@ use super::filter::Selection;
 use super::groups::{group_end, read_groups, rest_of_group};
 use super::history::{PartitionReader, read_marks};
 use super::log::{RangeReader, feed_for};
+use super::page_json::{PageEnd, page_json};
 use super::query::Query;
 use super::refusal::Refusal;
-use super::transaction_json::{Form, data_of, write_transaction, write_whole};
+use super::transaction_json::{Form, data_of, write_whole};
 
 /// Transactions of one answer, unless fewer are wanted.
 const USUAL: u64 = 100;
@@ -38,19 +36,6 @@ const ENOUGH_BYTES: usize = 4 << 20;
 const LONGEST_WAIT: Duration = Duration::from_secs(30);
 /// A search that has run for this long answers with what it has found, for the same reason.
 const LONGEST_SEARCH: Duration = Duration::from_secs(30);
-/// Other requests get their turn whenever this much JSON is written.
-const TURN_BYTES: usize = 32 << 10;
-
-/// The fields of a page that follow its `transactions`.
-#[derive(Serialize)]
-struct PageEnd {
-    /// The answer has all that was asked for up to here: what the next one is to follow.
-    mark: String,
-    /// The end of the log. It includes every append that was acknowledged before the request.
-    newest: String,
-    /// The id of the log that they are in.
-    log: String,
-}
 
 /// Answers with the transactions after a mark.
 ///
@@ -91,36 +76,7 @@ pub(super) async fn page(
     }
     let end =
         PageEnd { mark: history.write(mark), newest: history.write(newest), log: history.log() };
-    Ok(bytes(JSON, page_json(&transactions, form, &end).await?.into()))
-}
-
-/// Encodes a page in turns, because a large one would hold up all other requests on this thread.
-async fn page_json(
-    transactions: &[Transaction],
-    form: Form,
-    end: &PageEnd,
-) -> Result<Vec<u8>, Refusal> {
-    // A text that grows is copied each time. This leaves room for the other fields, and for the escapes of JSON data.
-    let expected = |one: &Transaction| 128 + one.loaded_bytes().map_or(0, <[u8]>::len) * 5 / 4;
-    let mut text = Vec::with_capacity(transactions.iter().map(expected).sum());
-    text.extend_from_slice(br#"{"transactions":["#);
-    let mut turn_ends = TURN_BYTES;
-    for (index, transaction) in transactions.iter().enumerate() {
-        if index > 0 {
-            text.push(b',');
-        }
-        let data = data_of(transaction, form).await?;
-        push_object(&mut text, |shown| write_transaction(shown, transaction, &data, form));
-        if text.len() >= turn_ends {
-            turn_ends = text.len() + TURN_BYTES;
-            yield_now().await;
-        }
-    }
-    text.push(b']');
-    let opening_brace = text.len();
-    push_json_line(&mut text, end).expect("it has text for keys");
-    text[opening_brace] = b',';
-    Ok(text)
+    Ok(bytes(JSON, page_json(transactions, form, end).await?.into()))
 }
 
 /// The transactions of an answer, the mark up to which they are all, and how far the log is known to go.
