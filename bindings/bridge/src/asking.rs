@@ -39,6 +39,16 @@ pub(crate) enum Answer {
 }
 
 impl Answer {
+    /// Waits for an answer, and fails without one. A client that closes waits no longer, because its application may
+    /// close it from within a task.
+    pub(crate) async fn unless_closing(
+        closing: &Listener,
+        asking: impl Future<Output = Option<Self>>,
+    ) -> Self {
+        let answer = closing.clone().unless(asking).await.flatten();
+        answer.unwrap_or_else(|| Self::Failed(0, Fault::closed().into()))
+    }
+
     /// The error, where another answer was due.
     pub(crate) fn into_error(self) -> CallbackError {
         match self {
@@ -107,6 +117,11 @@ impl Asker {
         let pending = Pending { asked, names: Vec::new(), snapshots: Vec::new() };
         (Arc::new(Self(Mutex::new(Some(pending)))), answer)
     }
+
+    /// Fails the task, unless it has been answered.
+    pub(crate) fn give_up(&self) {
+        drop(locked(&self.0).take());
+    }
 }
 
 impl Target for Asker {
@@ -172,11 +187,10 @@ impl Target for Asker {
 }
 
 /// The sending end of a task queue. The client waits for each answer before it queues another task for the same
-/// partition or context.
+/// partition.
 #[derive(Clone)]
 pub(crate) struct Asking {
     pub(crate) tasks: mpsc::UnboundedSender<Value>,
-    /// A client that closes waits for no answer: its application may close it from within a task.
     pub(crate) closing: Listener,
 }
 
@@ -188,25 +202,15 @@ impl Asking {
     }
 
     pub(crate) async fn ask(&self, task: impl FnOnce(Arc<Asker>) -> Value) -> Answer {
-        // A task that is told while its receiver is dropped stays in the channel, with its asker.
-        self.ask_until(task, self.tasks.closed()).await
-    }
-
-    /// Waits for the answer until `given_up` completes or the client closes.
-    pub(crate) async fn ask_until(
-        &self,
-        task: impl FnOnce(Arc<Asker>) -> Value,
-        given_up: impl Future<Output = ()>,
-    ) -> Answer {
         let (asker, answer) = Asker::new();
         let asking = async {
             self.tell(task(asker));
-            match select(answer, pin!(given_up)).await {
+            // A task that is told while its receiver is dropped stays in the channel, with its asker.
+            match select(answer, pin!(self.tasks.closed())).await {
                 Either::Left((answer, _)) => answer.ok(),
                 Either::Right(_) => None,
             }
         };
-        let answer = self.closing.clone().unless(asking).await.flatten();
-        answer.unwrap_or_else(|| Answer::Failed(0, Fault::closed().into()))
+        Answer::unless_closing(&self.closing, asking).await
     }
 }

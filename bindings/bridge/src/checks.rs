@@ -33,7 +33,7 @@ use crate::connection::Connection;
 use crate::engine::locked;
 use crate::lock_texts;
 use crate::marks::{Session, Table, take_failure, take_reply, value_of};
-use crate::submitted::{LastExecution, Submitted};
+use crate::submitted::{Exchange, Submitted};
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list};
@@ -53,14 +53,17 @@ pub(crate) fn open(mut given: Arguments) -> Result<Call, Fault> {
     Ok(Call::answer(Arc::new(Checks { options, observer, table, decisions, count })))
 }
 
+/// A decision with its number and its name.
+type Recorded = (usize, String, Arc<Mutex<Exchange>>);
+
 /// The checks of one log.
 struct Checks {
     options: CheckOptions,
     observer: Arc<Observer>,
     /// The table that was attached last.
     table: Mutex<Option<Arc<Table>>>,
-    /// The decisions since the last run, with their numbers and names.
-    decisions: Mutex<Vec<(usize, String, LastExecution)>>,
+    /// The decisions since the last run.
+    decisions: Mutex<Vec<Recorded>>,
     count: AtomicUsize,
 }
 
@@ -70,8 +73,8 @@ impl Checks {
         let table =
             table.ok_or_else(|| Fault::invalid("the checks need a client with a database"))?;
         let recorded = std::mem::take(&mut *locked(&self.decisions)).into_iter();
-        let decisions = recorded.filter_map(|(number, name, execution)| {
-            let (partition, mark, committed) = locked(&execution).take()?;
+        let decisions = recorded.filter_map(|(number, name, exchange)| {
+            let (partition, mark, committed) = locked(&exchange).last_execution.take()?;
             Some(SubmittedDecision { number, name, partition, mark, committed })
         });
         let test = CheckedTest {
@@ -111,7 +114,7 @@ impl Target for Checks {
                 let submitted: Arc<Submitted> = given.object("a submission")?;
                 let name = given.text("a name")?;
                 let number = self.count.fetch_add(1, Ordering::Relaxed);
-                locked(&self.decisions).push((number, name, submitted.last_execution.clone()));
+                locked(&self.decisions).push((number, name, submitted.exchange.clone()));
                 Call::answer(number as u64)
             }
             "run" => Call::answer(Arc::new(

@@ -76,7 +76,10 @@ impl Engine {
         recorder: impl Recorder + Send + 'static,
     ) -> Result<Self, Fault> {
         let failed = |error| Fault::failed(format!("the thread {name} can't be started: {error}"));
-        let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
+        // Tasks that other threads have woken run first. Otherwise the driver would run after each of them, and send the
+        // result of each decision in a frame of its own.
+        let mut builder = Builder::new_current_thread();
+        let runtime = builder.global_queue_interval(1).enable_all().build().map_err(failed)?;
         let stop = Signal::new();
         let stopped = Signal::new();
         let handle = runtime.handle().clone();

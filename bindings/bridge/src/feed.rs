@@ -153,7 +153,9 @@ impl State {
             batch.push(transaction);
         }
         Poll::Ready(match &self.next {
-            _ if !batch.is_empty() => Ok(Value::Transactions(batch, Some(self.client.clone()))),
+            _ if !batch.is_empty() => {
+                Ok(Value::Transactions(batch, Some(self.client.clone().into())))
+            }
             Some(Err(error)) => Err(error.clone().into()),
             _ => Ok(Value::Nothing),
         })

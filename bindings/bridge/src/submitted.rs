@@ -2,48 +2,67 @@
 //! request to execute the decision, a conflict notification, or the outcome. After a failure of the application,
 //! `repeated` returns the earlier transaction if the decision was discarded because of its request name.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
-use tokio::sync::mpsc;
 use waltz_client::errors::{Conflict, SubmitError};
 use waltz_client::{
     CallbackError, Client, Mark, Outcome, PartitionId, SubmitOptions, TransactionBuilder,
     TransactionContext, TransactionId,
 };
 
-use crate::asking::Asking;
+use crate::asking::{Answer, Asker, Asking};
 use crate::engine::{Listener, locked};
 use crate::trial::tried_decision;
 use crate::value::call::{Call, Ended};
 use crate::value::fault::Fault;
-use crate::value::{Arguments, Target, Value, list};
-
-/// The step that asks the language to execute the decision.
-const EXECUTE: &str = "execute";
-
-/// The partition and mark of a decision's last execution, and the id of its transaction, for the checks of tests.
-pub(crate) type LastExecution = Arc<Mutex<Option<(PartitionId, Mark, Option<TransactionId>)>>>;
+use crate::value::{Arguments, Target, list};
 
 /// Dropping it withdraws the decision.
 pub(crate) struct Submitted {
     /// `None` once it has ended.
     in_flight: Mutex<Option<InFlight>>,
     repeated: OnceLock<TransactionId>,
-    pub(crate) last_execution: LastExecution,
+    pub(crate) exchange: Arc<Mutex<Exchange>>,
 }
 
 struct InFlight {
     submission: BoxFuture<'static, Outcome>,
     /// Kept until the conflicts before it are told.
     outcome: Option<Outcome>,
-    is_applied: Arc<AtomicBool>,
-    steps: mpsc::UnboundedReceiver<Value>,
+}
+
+/// What the client's thread and the caller share. It is one small allocation, because a channel for each decision would
+/// cost more than all else that the bridge does for it.
+#[derive(Default)]
+pub(crate) struct Exchange {
+    /// How many conflicts the caller has not been told.
+    conflicts: usize,
+    /// The executions that the caller has not fetched. They follow the conflicts.
+    executions: VecDeque<Execution>,
+    /// The latest execution outside a trial, which fails when the caller leaves.
+    untried: Weak<Asker>,
     /// Who waits for the next step.
     waker: Option<Waker>,
+    has_caller_left: bool,
+    is_applied: bool,
+    /// The partition and mark of the last execution, and the id of its transaction, for the checks of tests.
+    pub(crate) last_execution: Option<(PartitionId, Mark, Option<TransactionId>)>,
+}
+
+/// What takes an execution's answer, its mark, and its number in a trial.
+type Execution = (Arc<Asker>, Mark, Option<u64>);
+
+/// Changes the exchange, and then wakes the caller.
+fn wake_after(exchange: &Mutex<Exchange>, change: impl FnOnce(&mut Exchange)) {
+    let mut exchange = locked(exchange);
+    change(&mut exchange);
+    let waker = exchange.waker.take();
+    drop(exchange);
+    waker.into_iter().for_each(Waker::wake);
 }
 
 /// Reports that a transaction was committed or applied. It uses the client's task queue, so that these reports are
@@ -81,20 +100,21 @@ impl Submitted {
         reporter: Option<Reporter>,
         submit: impl FnOnce(Decision) -> F,
     ) -> Self {
-        let (tasks, steps) = mpsc::unbounded_channel();
-        let asking = Asking { tasks, closing };
-        let is_applied = Arc::<AtomicBool>::default();
-        let last_execution = LastExecution::default();
-        let decision = Decision {
-            partition,
-            steps: asking,
-            reporter,
-            is_applied: is_applied.clone(),
-            last_execution: last_execution.clone(),
-        };
-        let submission = Box::pin(submit(decision));
-        let in_flight = InFlight { submission, outcome: None, is_applied, steps, waker: None };
-        Self { in_flight: Mutex::new(Some(in_flight)), repeated: OnceLock::new(), last_execution }
+        let exchange = Arc::<Mutex<Exchange>>::default();
+        let decision = Decision { partition, exchange: exchange.clone(), closing, reporter };
+        let in_flight = InFlight { submission: Box::pin(submit(decision)), outcome: None };
+        Self { in_flight: Mutex::new(Some(in_flight)), repeated: OnceLock::new(), exchange }
+    }
+
+    /// Withdraws the decision unless it has ended. A tried execution that was fetched still uses the trial's connection,
+    /// so the client waits until it returns or is evicted.
+    fn leave(&self) {
+        drop(locked(&self.in_flight).take());
+        wake_after(&self.exchange, |exchange| {
+            exchange.has_caller_left = true;
+            exchange.executions.clear();
+            exchange.untried.upgrade().into_iter().for_each(|asker| asker.give_up());
+        });
     }
 
     fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Ended> {
@@ -103,25 +123,30 @@ impl Submitted {
         if in_flight.outcome.is_none()
             && let Poll::Ready(outcome) = in_flight.submission.as_mut().poll(cx)
         {
-            if let (Outcome::Committed(id), Some((_, _, committed))) =
-                (&outcome, &mut *locked(&self.last_execution))
-            {
-                *committed = Some(*id);
-            }
             in_flight.outcome = Some(outcome);
         }
-        while let Poll::Ready(Some(step)) = in_flight.steps.poll_recv(cx) {
-            // An execution that was not fetched before the deadline is of no use.
-            if in_flight.outcome.is_none() || !is_execution(&step) {
-                return Poll::Ready(Ok(step));
-            }
+        let mut exchange = locked(&self.exchange);
+        if exchange.conflicts > 0 {
+            exchange.conflicts -= 1;
+            return Poll::Ready(Ok(list!["conflict"]));
         }
+        // An execution that was not fetched before the outcome is of no use.
         let Some(outcome) = in_flight.outcome.take() else {
-            in_flight.waker = Some(cx.waker().clone());
+            if let Some((asker, mark, number)) = exchange.executions.pop_front() {
+                return Poll::Ready(Ok(list!["execute", asker, mark, number]));
+            }
+            exchange.waker = Some(cx.waker().clone());
             return Poll::Pending;
         };
-        let is_applied = in_flight.is_applied.load(Ordering::Acquire);
-        *state = None;
+        if let (Outcome::Committed(id), Some((_, _, committed))) =
+            (&outcome, &mut exchange.last_execution)
+        {
+            *committed = Some(*id);
+        }
+        let is_applied = exchange.is_applied;
+        exchange.waker = None;
+        drop((exchange, state));
+        self.leave();
         Poll::Ready(match outcome {
             Outcome::Committed(id) => Ok(list!["end", id, is_applied]),
             Outcome::Ignored => Ok(list!["end", (), false]),
@@ -144,8 +169,10 @@ fn with_stall(deadline: SubmitError, client: &Client, partition: PartitionId) ->
     }
 }
 
-fn is_execution(step: &Value) -> bool {
-    matches!(step, Value::List(items) if matches!(&items[..], [Value::Text(name), ..] if name == EXECUTE))
+impl Drop for Submitted {
+    fn drop(&mut self) {
+        self.leave();
+    }
 }
 
 impl Target for Submitted {
@@ -154,8 +181,7 @@ impl Target for Submitted {
             "next" => Ok(Call::polled(poll_fn(move |cx| self.poll_next(cx)))),
             "repeated" => Ok(Call::answer(self.repeated.get().copied())),
             "cancel" => {
-                let waker = locked(&self.in_flight).take().and_then(|in_flight| in_flight.waker);
-                waker.into_iter().for_each(Waker::wake);
+                self.leave();
                 Ok(Call::answer(()))
             }
             _ => Err(Fault::unknown(name)),
@@ -165,10 +191,9 @@ impl Target for Submitted {
 
 pub(crate) struct Decision {
     partition: PartitionId,
-    steps: Asking,
+    exchange: Arc<Mutex<Exchange>>,
+    closing: Listener,
     reporter: Option<Reporter>,
-    is_applied: Arc<AtomicBool>,
-    last_execution: LastExecution,
 }
 
 impl Decision {
@@ -188,13 +213,19 @@ impl TransactionContext for Decision {
         let mark = builder.high_water_mark();
         let tried = builder.trial().and_then(tried_decision);
         let number = tried.as_ref().map(|tried| tried.number);
-        let task = |asker| list![EXECUTE, asker, mark, number];
-        let answer = match number {
-            // After its caller has left, a tried decision still uses the connection until it returns or is evicted.
-            Some(_) => self.steps.ask_until(task, std::future::pending()).await,
-            None => self.steps.ask(task).await,
+        let (asker, answer) = Asker::new();
+        let asking = async {
+            wake_after(&self.exchange, |exchange| {
+                if !exchange.has_caller_left {
+                    exchange.untried =
+                        number.map_or_else(|| Arc::downgrade(&asker), |_| Weak::new());
+                    exchange.executions.push_back((asker, mark, number));
+                }
+            });
+            answer.await.ok()
         };
-        *locked(&self.last_execution) = Some((self.partition, mark, None));
+        let answer = Answer::unless_closing(&self.closing, asking).await;
+        locked(&self.exchange).last_execution = Some((self.partition, mark, None));
         if tried.is_some_and(|tried| tried.guard.has_read()) {
             builder.note_database_read();
         }
@@ -203,7 +234,7 @@ impl TransactionContext for Decision {
 
     fn on_lock_failure(&mut self, _: &Conflict) {
         if self.reporter.is_some() {
-            self.steps.tell(list!["conflict"]);
+            wake_after(&self.exchange, |exchange| exchange.conflicts += 1);
         }
     }
 
@@ -214,7 +245,7 @@ impl TransactionContext for Decision {
     }
 
     fn on_application(&mut self) {
-        self.is_applied.store(true, Ordering::Release);
+        locked(&self.exchange).is_applied = true;
         self.report("applied");
     }
 }

@@ -121,8 +121,8 @@ impl Appends {
         Self { client, tracked: Local::new(Mutex::default()), report, before_wait }
     }
 
-    /// Takes the arguments of the bridge's "append", of which the first is the partition.
-    #[pyo3(signature = (*arguments))]
+    /// Takes the arguments of the bridge's "append", of which the first is the partition. Python builds their tuple
+    /// faster than PyO3 would.
     fn begin(this: &Bound<'_, Self>, arguments: &Bound<'_, PyTuple>) -> PyResult<Pending> {
         let appends = this.get();
         let tracked = appends.tracked.get()?;

@@ -1,13 +1,13 @@
 //! The handle table: maps the numbers that Java holds to native objects and calls. Handles are never reused.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use rustc_hash::{FxBuildHasher, FxHashMap};
 use waltz_bridge::{Call, Completions, Fault, Object};
 
 static NEXT: AtomicI64 = AtomicI64::new(1);
-static HELD: RwLock<BTreeMap<i64, Held>> = RwLock::new(BTreeMap::new());
+static HELD: RwLock<FxHashMap<i64, Held>> = RwLock::new(FxHashMap::with_hasher(FxBuildHasher));
 
 #[derive(Clone)]
 pub(crate) enum Held {

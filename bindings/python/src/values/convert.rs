@@ -20,7 +20,8 @@ const DEEPEST: usize = 8;
 pub(crate) fn values_of(items: &Bound<'_, PyTuple>, depth: usize) -> PyResult<Vec<Value>> {
     let mut values = Vec::with_capacity(items.len());
     for item in items.iter_borrowed() {
-        values.push(value_of(&item, depth)?);
+        // Most arguments of an append are absent, and need no call.
+        values.push(if item.is_none() { Value::Nothing } else { value_of(&item, depth)? });
     }
     Ok(values)
 }
@@ -76,7 +77,7 @@ pub(crate) fn python_of(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
             items.collect::<PyResult<Vec<_>>>()?.into_py_any(py)
         }
         Value::Transactions(all, client) => {
-            let all = all.into_iter().map(|one| Transaction::new(one, client.as_ref()));
+            let all = all.into_iter().map(|one| Transaction::new(one, client.as_deref()));
             PyList::new(py, all)?.into_py_any(py)
         }
         Value::Object(object) => Object(Local::new(object)).into_py_any(py),

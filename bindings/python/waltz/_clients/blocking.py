@@ -226,13 +226,13 @@ class Client(EntityDecisions):
         if isinstance(data, Draft):
             group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
             fields = group_arguments(group, None, current_labels())
-            return self._closer.appends.begin(partition, checked_mark(at), micros(timeout), retries, *fields)
+            return self._closer.appends.begin((partition, checked_mark(at), micros(timeout), retries, *fields))
         # This is the hot path, so absent arguments skip their function calls.
-        return self._closer.appends.begin(
+        return self._closer.appends.begin((
             partition, None if at is None else checked_mark(at), None if timeout is None else micros(timeout), retries,
             data, header, event, label_pairs(labels),
             write_locks, read_locks, append_locks, None, tags,
-        )  # fmt: skip
+        ))  # fmt: skip
 
     def append_group(
         self,
