@@ -59,11 +59,10 @@ final class Completions implements Runnable {
 
     @Override
     public void run() {
-        Request next = Request.of("next");
-        while (nextOf(calls, next) instanceof List<?> told) {
+        while (next() instanceof List<?> told) {
             for (int first = 0; first < told.size(); first += PARTS * TOGETHER) {
                 List<?> some = told.subList(first, Math.min(told.size(), first + PARTS * TOGETHER));
-                Handle hold = some.size() < PARTS * MANY ? null : (Handle) client.ask("hold");
+                Handle hold = holdFor(some.size() / PARTS);
                 complete(some);
                 if (hold != null) {
                     hold.release();
@@ -72,7 +71,20 @@ final class Completions implements Runnable {
         }
     }
 
-    private void complete(List<?> told) {
+    /** Waits for calls to end, and returns them for {@link #complete}. Returns null after the last one. */
+    List<?> next() {
+        return (List<?>) nextOf(calls, Request.of("next"));
+    }
+
+    /**
+     * If so many calls have ended together, the client sends nothing until the result is released, and for 2 ms at most.
+     * Returns null for a few calls.
+     */
+    Handle holdFor(int count) {
+        return count < MANY ? null : (Handle) client.ask("hold");
+    }
+
+    void complete(List<?> told) {
         for (int index = 0; index < told.size(); index += PARTS) {
             Call<?> call = waiting.remove((Long) told.get(index));
             if (call != null && told.get(index + 2) == null) {

@@ -135,9 +135,9 @@ final class Submission {
     private void dispatch(List<?> step, Throwable failure) {
         if (isLast(step)) {
             release();
-            all.results.execute(() -> complete(step, failure));
+            all.results.add(() -> complete(step, failure));
         } else if (kind == Kind.CONTEXT) {
-            all.decisions.execute(() -> {
+            all.decisions.add(() -> {
                 performTraced(step, 0);
                 runInBackground();
             });
@@ -145,7 +145,7 @@ final class Submission {
             // The next step is awaited during the execution, because it may be the deadline or a cancellation.
             mayBeSent = false;
             queued = new QueuedExecution(step);
-            all.decisions.execute(queued);
+            all.decisions.add(queued);
             runInBackground();
         }
     }

@@ -1,19 +1,20 @@
 package waltz.client;
 
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicLong;
 import waltz.client.Submission.Kind;
 
-/** Starts a client's submissions, and holds what they share. */
-final class Submissions {
+/** Starts a client's submissions, holds what they share, and passes their steps on to the pools. */
+final class Submissions implements Runnable {
     final Handle client;
     /** Receives the steps of all submissions. Its thread never runs the application's code. */
     final Completions steps;
-    final Threads.Pool decisions;
+    final Backlog decisions;
     /** Completes futures, so that blocked decisions delay no result and no deadline. */
-    final Threads.Pool results;
+    final Backlog results;
     final Deadlocks deadlocks;
     final Tracing tracing;
     final Cancellation closing;
@@ -32,10 +33,21 @@ final class Submissions {
         this.closing = closing;
         this.client = client;
         this.steps = new Completions(client, deadlocks);
-        this.decisions = decisions;
-        this.results = results;
+        this.decisions = new Backlog(decisions, this, steps::holdFor);
+        this.results = new Backlog(results, this, steps::holdFor);
         this.deadlocks = deadlocks;
         this.tracing = tracing;
+    }
+
+    @Override
+    public void run() {
+        while (steps.next() instanceof List<?> told) {
+            steps.complete(told);
+            decisions.start();
+            results.start();
+        }
+        decisions.close();
+        results.close();
     }
 
     /** A number that no other submission of this client has. */

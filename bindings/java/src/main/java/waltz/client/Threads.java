@@ -137,6 +137,11 @@ final class Threads {
             }
         }
 
+        /** Starts all threads of a pool that has a fixed size. */
+        void startThreads() {
+            executor.prestartAllCoreThreads();
+        }
+
         /** Takes work out of the queue. Returns false if it has been started. */
         boolean remove(Runnable work) {
             return executor.remove(work);

@@ -112,7 +112,7 @@ public class WaltzClient implements AutoCloseable {
             callbacks instanceof AbstractClientCallbacksForJDBC ? threads.pool("waltz-marks", appliers) : Threads::tell;
         threads.loop("waltz-tasks", new Tasks(source, callbacks, contexts, lanes, markReaders));
         threads.loop("waltz-futures", appends);
-        threads.loop("waltz-submissions", submissions.steps);
+        threads.loop("waltz-submissions", submissions);
         try {
             connect.accept(client);
             id = (int) client.askNumber("id");
