@@ -77,8 +77,8 @@ final class Completions implements Runnable {
     }
 
     /**
-     * If so many calls have ended together, the client sends nothing until the result is released, and for 2 ms at most.
-     * Returns null for a few calls.
+     * If so many calls have ended together, the client sends nothing until the result is released, and for 2 ms at
+     * most. Returns null for a few calls.
      */
     Handle holdFor(int count) {
         return count < MANY ? null : (Handle) client.ask("hold");
