@@ -1,8 +1,10 @@
 """The yardsticks: the Rust client, Redis Streams, and the bare work."""
 
+import contextlib
 import functools
 import importlib.util
 import json
+import socket
 import subprocess
 import sys
 import time
@@ -73,6 +75,23 @@ def redis_append(count):
     with timed(count, servers=[redis]) as cost:
         for _ in range(count):
             redis.client.xadd("single", {"data": SMALL})
+    return cost
+
+
+@row("redis-append-64", 19_200)
+def redis_append_connections(count, connections=64):
+    """As in `http-append-64`, each connection has one append in flight, and only the server's time counts."""
+    redis = redis_server()
+    command = b"*5\r\n$4\r\nXADD\r\n$4\r\nmany\r\n$1\r\n*\r\n$4\r\ndata\r\n$%d\r\n%b\r\n" % (len(SMALL), SMALL)
+    with contextlib.ExitStack() as stack:
+        callers = [stack.enter_context(socket.create_connection(("127.0.0.1", redis.port))) for _ in range(connections)]
+        readers = [stack.enter_context(caller.makefile("rb")) for caller in callers]
+        with timed(count, nothing, [redis]) as cost:
+            for first in range(0, count, connections):
+                for caller in callers[: count - first]:
+                    caller.sendall(command)
+                for reader in readers[: count - first]:
+                    assert reader.readline().startswith(b"$") and reader.readline()
     return cost
 
 
