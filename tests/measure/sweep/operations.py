@@ -1,11 +1,12 @@
 """Backups, restores, restarts, the start of commands, and idle processes."""
 
 import contextlib
+import subprocess
 import time
 
 from logs import filled_node, stored
 from measuring import Cost, children_time, nothing, processor_time, row, timed
-from processes import PROGRAM, Node, new_folder, new_path, node, program, run
+from processes import PROGRAM, Node, new_folder, new_path, node, program, run, wait_until
 from reads import Reader
 
 from waltz import Lock, Match
@@ -80,12 +81,11 @@ def node_restart(count):
 
 @row("replica-catch-up", 200_000, "rust-append-1000")
 def replica_catch_up(count):
-    with (
-        filled_node("events", count) as first,
-        Node("--node", 2, "--coordinator", first.address) as second,
-        timed(count, nothing, [first, second]) as cost,
-    ):
-        first.command("admin", "partition", "assign", "--partition", 0, "--set", "1,2")
+    with filled_node("events", count) as first, Node("--node", 2, "--coordinator", first.address) as second:
+        # A node listens before it has joined.
+        wait_until(lambda: second.address.encode() in first.command("status", stdout=subprocess.PIPE))
+        with timed(count, nothing, [first, second]) as cost:
+            first.command("admin", "partition", "assign", "--partition", 0, "--set", "1,2")
     return cost
 
 
