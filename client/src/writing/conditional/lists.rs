@@ -1,6 +1,7 @@
 //! Runs a list of conditional appends together, so that they keep their order and need few searches.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use waltz_protocol::id::Mark;
@@ -51,11 +52,13 @@ async fn prepare(open: &mut Vec<Open<'_, '_>>) {
     let mut by_gap = BTreeMap::<_, Vec<_>>::new();
     for (append, _) in open.iter_mut() {
         if let Some(gap) = append.gap() {
-            by_gap.entry((append.lookup.partition, gap)).or_default().push(&mut **append);
+            // A list may have appends of several clients, and so of several logs.
+            let client = Arc::as_ptr(&append.lookup.client.shared).addr();
+            by_gap.entry((client, append.lookup.partition, gap)).or_default().push(&mut **append);
         }
     }
     let mut clearing = Vec::new();
-    for ((_, gap), mut rest) in by_gap {
+    for ((.., gap), mut rest) in by_gap {
         while rest.len() > 1 {
             clearing.push(clear_gap(take_one_request(&mut rest), gap));
         }
