@@ -35,8 +35,7 @@ struct InFlight {
     outcome: Option<Outcome>,
 }
 
-/// What the client's thread and the caller share. It is one small allocation, because a channel for each decision would
-/// cost more than all else that the bridge does for it.
+/// What the client's thread and the caller share. It needs fewer allocations than a channel for each decision.
 #[derive(Default)]
 pub(crate) struct Exchange {
     /// How many conflicts the caller has not been told.

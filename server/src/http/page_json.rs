@@ -27,7 +27,8 @@ pub(super) struct PageEnd {
     pub(super) log: String,
 }
 
-/// Encodes a page. One that takes several turns gets another thread, because all requests share this one.
+/// Encodes a page. A page larger than [`TURN_BYTES`] is encoded on a blocking thread, because all requests share the
+/// HTTP thread.
 ///
 /// # Errors
 /// When data can't be fetched.

@@ -30,7 +30,7 @@ pub enum Value {
     /// Several values.
     List(Vec<Value>),
     /// Committed transactions, which each binding wraps in its own class. The client is given to fetch missing data if
-    /// the transactions may outlive their feed. Without its box, it would triple the size of every value.
+    /// the transactions may outlive their feed. The box keeps every other value small.
     Transactions(Vec<Transaction>, Option<Box<Client>>),
     /// An object with methods. It lives until Python or Java releases it.
     Object(Object),
