@@ -232,7 +232,7 @@ impl Inspector {
         let ChangeCursor { after, upto, version } = match options.cursor {
             Some(cursor) => cursor,
             None => {
-                let version = Head::read(client, partition, name, end).await?.version;
+                let version = Head::read_version(client, partition, name, end).await?;
                 ChangeCursor { after: options.after, upto: version, version }
             }
         };

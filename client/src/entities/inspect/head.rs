@@ -18,6 +18,8 @@ use crate::values::error::FeedError;
 const WINDOW: usize = 32;
 /// The window also ends once its transactions have this size.
 const WINDOW_BYTES: usize = 128 << 10;
+/// The window of a reader that needs only the version, which is nearly always among the last few transactions.
+const VERSION_WINDOW: usize = 3;
 
 /// The end of one entity's history, up to a mark.
 pub(super) struct Head {
@@ -39,13 +41,33 @@ impl Head {
         name: Name<'_>,
         upto: Mark,
     ) -> Result<Self, FeedError> {
+        Self::read_window(client, partition, name, upto, WINDOW).await
+    }
+
+    /// Returns only the `version`, which needs fewer transactions than the claims do.
+    pub(super) async fn read_version(
+        client: &Client,
+        partition: PartitionId,
+        name: Name<'_>,
+        upto: Mark,
+    ) -> Result<Mark, FeedError> {
+        Ok(Self::read_window(client, partition, name, upto, VERSION_WINDOW).await?.version)
+    }
+
+    async fn read_window(
+        client: &Client,
+        partition: PartitionId,
+        name: Name<'_>,
+        upto: Mark,
+        length: usize,
+    ) -> Result<Self, FeedError> {
         let query = Query::new().lock(name.lock());
         let mut walk =
-            Walk::new(client, partition, query, (Mark::NONE, upto), Order::NewestFirst, WINDOW);
+            Walk::new(client, partition, query, (Mark::NONE, upto), Order::NewestFirst, length);
         let (mut window, mut rule, mut newest) = (Vec::new(), Rule::default(), None);
         let mut bytes = 0;
         loop {
-            let has_room = window.len() < WINDOW && bytes < WINDOW_BYTES;
+            let has_room = window.len() < length && bytes < WINDOW_BYTES;
             if newest.is_some() && !has_room {
                 break;
             }
