@@ -13,6 +13,10 @@ use super::transaction_json::{Form, data_of, write_transaction};
 
 /// About how much JSON is written before other work gets a turn.
 const TURN_BYTES: usize = 64 << 10;
+/// The largest page that is encoded on the HTTP thread. It has room for 1,000 small transactions.
+const SMALL_PAGE_BYTES: usize = 256 << 10;
+/// The most bytes that one byte of text becomes in JSON.
+const LONGEST_ESCAPE: usize = 6;
 
 /// Large pages are encoded one at a time, so that their readers can't take all processors from the node.
 static ENCODER: Semaphore = Semaphore::const_new(1);
@@ -27,7 +31,7 @@ pub(super) struct PageEnd {
     pub(super) log: String,
 }
 
-/// Encodes a page. A page larger than [`TURN_BYTES`] is encoded on a blocking thread, because all requests share the
+/// Encodes a page. A page larger than [`SMALL_PAGE_BYTES`] is encoded on a blocking thread, because all requests share the
 /// HTTP thread.
 ///
 /// # Errors
@@ -41,13 +45,14 @@ pub(super) async fn page_json(
     for transaction in &transactions {
         data.push(data_of(transaction, form).await?);
     }
-    if data.iter().map(expected_bytes).sum::<usize>() <= TURN_BYTES {
-        return Ok(encode(&transactions, &data, form, &end));
+    if data.iter().map(expected_bytes).sum::<usize>() <= SMALL_PAGE_BYTES {
+        return Ok(encode(&transactions, &data, form, &end, || {}));
     }
     let permit = ENCODER.acquire().await.expect("nobody closes the semaphore");
     let encoding = spawn_blocking(move || {
         let _permit = permit;
-        encode(&transactions, &data, form, &end)
+        // A thread of the node that was woken on this processor would wait for the rest of the time slice.
+        encode(&transactions, &data, form, &end, thread::yield_now)
     });
     Ok(encoding.await.expect("every transaction has a form as JSON"))
 }
@@ -57,9 +62,16 @@ fn expected_bytes(data: &Bytes) -> usize {
     128 + data.len() * 5 / 4
 }
 
-fn encode(transactions: &[Transaction], data: &[Bytes], form: Form, end: &PageEnd) -> Vec<u8> {
-    // A text that grows is copied each time.
-    let mut text = Vec::with_capacity(data.iter().map(expected_bytes).sum());
+fn encode(
+    transactions: &[Transaction],
+    data: &[Bytes],
+    form: Form,
+    end: &PageEnd,
+    after_turn: fn(),
+) -> Vec<u8> {
+    // A text that grows is copied, and the escaping of each transaction's data reserves room for its worst case.
+    let reserve = LONGEST_ESCAPE * data.iter().map(Bytes::len).max().unwrap_or_default();
+    let mut text = Vec::with_capacity(data.iter().map(expected_bytes).sum::<usize>() + reserve);
     let mut in_turn = 0;
     push_object(&mut text, |page| {
         page.list("transactions", transactions.iter().zip(data), |shown, (transaction, data)| {
@@ -67,8 +79,7 @@ fn encode(transactions: &[Transaction], data: &[Bytes], form: Form, end: &PageEn
             in_turn += expected_bytes(data);
             if in_turn > TURN_BYTES {
                 in_turn = 0;
-                // A thread of the node that was woken on this processor would wait for the rest of the time slice.
-                thread::yield_now();
+                after_turn();
             }
         });
         page.text("mark", &end.mark);
