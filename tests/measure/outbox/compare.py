@@ -1,6 +1,6 @@
 """Compares a transfer service on Waltz with the same service on PostgreSQL and an outbox table.
 
-    CARGO_PROFILE_RELEASE_LTO=off bindings/test build
+    bindings/test build
     cargo build --release -p waltz-server -p waltz-sql --bins --example transfers
     bindings/target/venv/bin/python tests/measure/outbox/compare.py
 
