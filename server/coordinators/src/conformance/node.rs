@@ -42,6 +42,8 @@ impl<T: Timer> Node<T> {
     /// Waits until it is connected.
     pub(super) async fn connected(&mut self) {
         self.take("to be connected", |event| matches!(event, CoordinatorEvent::Connected)).await;
+        // Failed attempts are reported as `Lost` too, and `lost` must not take one for the end of this connection.
+        self.events.retain(|event| !matches!(event, CoordinatorEvent::Lost { .. }));
     }
 
     /// Waits until the connection is lost.
@@ -205,5 +207,30 @@ impl<T: Timer> Node<T> {
             }
         })
         .await
+    }
+}
+
+#[cfg(all(test, feature = "engines"))]
+mod tests {
+    use futures_util::FutureExt;
+    use waltz_runtime_tokio::TokioTimer;
+
+    use super::*;
+    use crate::MemoryCoordinator;
+
+    #[tokio::test]
+    async fn an_earlier_failure_is_not_taken_for_the_loss_of_this_connection() {
+        let coordinator = MemoryCoordinator::new();
+        let port = Box::new(coordinator.open(TokioTimer::new()));
+        let mut node =
+            Node { port, timer: TokioTimer::new(), events: VecDeque::new(), last_request: 0 };
+        node.connected().await;
+        coordinator.cut_all(true);
+        coordinator.cut_all(false);
+        node.connected().await;
+        assert_eq!(node.lost().now_or_never(), None);
+
+        coordinator.cut_all(true);
+        assert_eq!(node.lost().now_or_never(), Some(()));
     }
 }
