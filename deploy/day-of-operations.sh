@@ -81,7 +81,8 @@ rotate_certificates() {
   cp "$day/second.pem" "$day/ca.new" && mv "$day/ca.new" "$day/ca.pem"
   sleep 6
   restart 1 # Its new connections are made with new certificates only.
-  admin connectivity
+  until_well
+  eventually admin connectivity # The other nodes redial after a backoff.
 }
 
 # --- processes ----------------------------------------------------------------------------------
