@@ -18,7 +18,8 @@ from waltz.testing import Checks, TestCluster
 from .conftest import Store
 from .test_checks import BALANCE, FIXTURE, TABLE, WALLET, WITHDRAWAL, apply, withdraw
 
-RANDOM = "UPDATE wallets SET cents = random()"
+# The checks would take some positive values for Unix times, and name the clock as the likely cause.
+RANDOM = "UPDATE wallets SET cents = -abs(random())"
 
 
 @pytest.fixture
