@@ -18,7 +18,7 @@ from waltz.testing import Checks, TestCluster
 from .conftest import Store
 from .test_checks import BALANCE, FIXTURE, TABLE, WALLET, WITHDRAWAL, apply, withdraw
 
-# The checks would take some positive values for Unix times, and name the clock as the likely cause.
+# The value is negative, because the checks mistake some positive numbers for Unix times and then blame the clock.
 RANDOM = "UPDATE wallets SET cents = -abs(random())"
 
 
