@@ -32,6 +32,7 @@ impl CoordinatorKind {
                 ("java", "default-jre-headless"),
                 ("zookeeper.jar", "libzookeeper-java"),
                 ("slf4j-simple.jar", "libzookeeper-java"),
+                ("log4j-1.2.jar", "liblog4j1.2-java"),
                 ("netty-codec.jar", "libnetty-java"),
             ],
         }

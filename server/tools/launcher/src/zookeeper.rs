@@ -56,7 +56,10 @@ impl ZooKeeper {
         let server = require("zookeeper.jar", PACKAGE)?;
         // Without it there is no log.
         let log = require("slf4j-simple.jar", PACKAGE)?;
-        let mut classes = format!("{}:{}", log.display(), server.display());
+        // If ZooKeeper finds log4j, it sets up JMX first. Otherwise it does so after it has restarted the sessions'
+        // timeouts and before it serves, which on a busy machine takes long enough to expire every lease.
+        let log4j = require("log4j-1.2.jar", "liblog4j1.2-java")?;
+        let mut classes = format!("{}:{}:{}", log.display(), server.display(), log4j.display());
         if tls.is_some() {
             // What TLS takes, and the server does not name itself.
             for part in ["netty-codec.jar", "netty-resolver.jar"] {
