@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::tests::{End, encoded, frame};
+use super::tests::{End, encoded, frame, skipping_time};
 use super::*;
 
 /// Three shards, and where they are.
@@ -85,7 +85,7 @@ async fn a_frame_that_begins_like_a_preface_comes_whole() {
 
 #[tokio::test]
 async fn those_who_say_nothing_are_bounded_and_have_to_leave() {
-    let config = NetConfig { handshake_timeout: Duration::from_millis(50), ..NetConfig::default() };
+    let config = NetConfig::default();
     let (mut shards, address) = shards(&config);
     for _ in 0..3 {
         // More than the dispatcher has places for; all of them are closed, at once or in time.
@@ -94,7 +94,7 @@ async fn those_who_say_nothing_are_bounded_and_have_to_leave() {
             silent.push(TcpStream::connect(&address.0).await.unwrap());
         }
         for mut stream in silent {
-            let ended = tokio::io::AsyncReadExt::read(&mut stream, &mut [0]).await;
+            let ended = skipping_time(stream.read(&mut [0])).await;
             assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
         }
     }

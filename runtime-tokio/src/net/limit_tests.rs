@@ -3,7 +3,7 @@
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
-use super::tests::{End, frame};
+use super::tests::{End, frame, skipping_time};
 use super::*;
 use crate::tls::testing::{Authority, load};
 
@@ -43,19 +43,20 @@ async fn connections_beyond_the_bound_are_closed_until_others_leave() {
 async fn peers_that_shake_no_hands_hold_up_others_only_for_their_time() {
     let authority = Authority::new("ours");
     let tls = Some(load(authority.certificate("node", "localhost")));
-    let handshakes = 2;
-    let handshake_timeout = Duration::from_millis(100);
-    let config = NetConfig { tls, handshakes, handshake_timeout, ..NetConfig::default() };
+    let config = NetConfig { tls, handshakes: 2, ..NetConfig::default() };
     let (mut server, address) = End::listening(config);
     let mut silent = Vec::new();
     for _ in 0..4 {
         silent.push(TcpStream::connect(&address.0).await.unwrap());
     }
     let tls = Some(load(authority.certificate("service", "a")));
-    let mut client = End::dialing(NetConfig { tls, ..NetConfig::default() });
+    let connect_timeout = Duration::from_secs(600);
+    let mut client = End::dialing(NetConfig { tls, connect_timeout, ..NetConfig::default() });
     let conn = ConnectionId::dialed(1);
     client.net.connect(conn, &Address(address.0.replace("127.0.0.1", "localhost")));
     client.net.send(conn, frame(1, 1));
+    // Only the first two peers' time is skipped, because the client's time begins when that of the others ends.
+    assert!(skipping_time(server.while_polled(is_closed(&mut silent[1]))).await);
     client.while_polled(server.opened()).await;
     assert_eq!(client.while_polled(server.received()).await.1, frame(1, 1));
 }

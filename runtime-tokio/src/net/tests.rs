@@ -73,6 +73,15 @@ impl End {
     }
 }
 
+/// Waits for what only a timeout brings about, with the clock skipping ahead. A short timeout instead would also end
+/// honest handshakes on a busy machine.
+pub(super) async fn skipping_time<T>(wait: impl Future<Output = T>) -> T {
+    tokio::time::pause();
+    let outcome = wait.await;
+    tokio::time::resume();
+    outcome
+}
+
 pub(super) async fn pair(config: NetConfig) -> (End, ConnectionId, End, ConnectionId) {
     let (mut server, address) = End::listening(config.clone());
     let mut client = End::dialing(config);

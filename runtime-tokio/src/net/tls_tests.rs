@@ -4,7 +4,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use waltz_protocol::net::tls::TlsFiles;
 
-use super::tests::{End, close_with_frames_queued, encoded, exchange_frames_of_all_sizes, frame};
+use super::tests::{
+    End, close_with_frames_queued, encoded, exchange_frames_of_all_sizes, frame, skipping_time,
+};
 use super::*;
 use crate::tls::testing::{Authority, load};
 use crate::tls::{ClientCertificates, Tls};
@@ -158,15 +160,14 @@ async fn an_end_without_tls_is_told_from_one_with_it() {
 async fn a_peer_that_says_nothing_or_nonsense_ends_alone() {
     let authority = Authority::new("ours");
     let node = authority.certificate("node", "localhost");
-    let config = NetConfig { handshake_timeout: Duration::from_millis(50), ..secured(node) };
-    let (mut server, address) = End::listening(config);
+    let (mut server, address) = End::listening(secured(node));
     let mut silent = TcpStream::connect(&address.0).await.unwrap();
     let mut garbled = TcpStream::connect(&address.0).await.unwrap();
     garbled.write_all(&[0x16; 4000]).await.unwrap();
     let mut rest = Vec::new();
     let left = async {
         garbled.read_to_end(&mut rest).await.unwrap();
-        silent.read_to_end(&mut rest).await.unwrap();
+        skipping_time(silent.read_to_end(&mut rest)).await.unwrap();
     };
     server.while_polled(left).await;
     assert!(server.events.is_empty(), "{:?}", server.events);
