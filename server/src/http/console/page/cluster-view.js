@@ -80,7 +80,7 @@ export class ClusterView {
     });
     items.push(...problems.map(problemItem));
     if (!items.length) items.push(make('li', 'well', 'Nothing is wrong.'));
-    this.#wrong.replaceChildren(...items);
+    renew(this.#wrong, ...items);
   }
 
   /** Names the logs, those with closed partitions first. */
@@ -98,7 +98,7 @@ export class ClusterView {
       make('div', closed ? 'wrong-text' : '', linkTo('partitions', { log }, log), `: ${count(all, 'partition')}${closed ? `, ${number(closed)} closed` : ''}`));
     const rest = lines.splice(LISTED_LOGS);
     if (rest.length) lines.push(make('details', '', make('summary', '', `and ${number(rest.length)} more`), ...rest));
-    this.#logs.replaceChildren(...lines);
+    renew(this.#logs, ...lines);
   }
 
   #showEvents(events) {

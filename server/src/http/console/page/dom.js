@@ -54,8 +54,20 @@ export function choose(element, choices, chosen = element.value) {
   if (choices.some(([value]) => String(value) === String(chosen))) element.value = chosen;
 }
 
-/** Gives an element other children. A button or link that has the focus hands it to the new one of its title. */
+/** The timer of each element whose renewal is postponed. */
+const postponed = new WeakMap();
+const RENEW_RETRY_MS = 100;
+
+/**
+ * Gives an element other children. A button or link that has the focus hands it to the new one of its title. While one
+ * is pressed, the renewal waits, because the browser would drop the click.
+ */
 export function renew(element, ...children) {
+  clearTimeout(postponed.get(element));
+  if (element.querySelector(':is(button, a):active')) {
+    postponed.set(element, setTimeout(renew, RENEW_RETRY_MS, element, ...children));
+    return;
+  }
   const focused = element.contains(document.activeElement) && document.activeElement.title;
   element.replaceChildren(...children);
   if (focused) [...element.querySelectorAll('button, a')].find((one) => one.title === focused)?.focus();

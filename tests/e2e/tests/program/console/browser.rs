@@ -208,26 +208,62 @@ impl Browser {
         }
     }
 
-    /// Clicks with the mouse on the first button or link whose text begins so.
+    /// Clicks with the mouse on the first button or link whose text begins so. An update of the page may move it away
+    /// from under the mouse. Such a click reaches nothing else, and is repeated.
     #[track_caller]
     pub(crate) fn click(&mut self, text: &str) {
-        let find = format!(
-            "[...document.querySelectorAll('dialog[open] button, button, a')]
-                .find((one) => one.textContent.startsWith({}) && !one.disabled && one.offsetParent)",
-            json!(text)
-        );
-        self.until(&find);
-        let place = self.eval(&format!(
-            "(() => {{ const one = {find}; one.scrollIntoView({{ block: 'center' }});
-                const box = one.getBoundingClientRect();
-                return [box.x + box.width / 2, box.y + box.height / 2]; }})()"
-        ));
-        for kind in ["mousePressed", "mouseReleased"] {
-            let event = json!({
-                "type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1
-            });
-            self.call("Input.dispatchMouseEvent", event);
+        let begun = Instant::now();
+        loop {
+            let place = self.aim_at(text);
+            self.mouse("mousePressed", &place);
+            self.mouse("mouseReleased", &place);
+            if !self.holds("window.aim") {
+                return;
+            }
+            assert!(begun.elapsed() < TIMEOUT, "no click reaches {text:?}");
         }
+    }
+
+    /// Clicks once, and does something else between pressing and releasing the mouse button.
+    #[track_caller]
+    pub(crate) fn click_slowly(&mut self, text: &str, meanwhile: impl FnOnce(&mut Self)) {
+        let place = self.aim_at(text);
+        self.mouse("mousePressed", &place);
+        meanwhile(self);
+        let place = self.aim_at(text);
+        self.mouse("mouseReleased", &place);
+    }
+
+    /// Scrolls to a button or link, and returns its middle. It is `window.aim` until a click reaches it, and the page
+    /// gets no other click until then.
+    #[track_caller]
+    fn aim_at(&mut self, text: &str) -> Value {
+        self.until(&format!(
+            "(() => {{
+                window.aim = [...document.querySelectorAll('dialog[open] button, button, a')]
+                    .find((one) => one.textContent.startsWith({}) && !one.disabled && one.offsetParent);
+                return window.aim;
+            }})()",
+            json!(text)
+        ));
+        self.eval(
+            "(() => {
+                window.guardAim ??= (event) => {
+                    if (window.aim?.contains(event.target)) window.aim = undefined;
+                    else if (window.aim) { event.preventDefault(); event.stopImmediatePropagation(); }
+                };
+                addEventListener('click', window.guardAim, true);
+                window.aim.scrollIntoView({ block: 'center' });
+                const box = window.aim.getBoundingClientRect();
+                return [box.x + box.width / 2, box.y + box.height / 2];
+            })()",
+        )
+    }
+
+    fn mouse(&mut self, kind: &str, place: &Value) {
+        let event =
+            json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
+        self.call("Input.dispatchMouseEvent", event);
     }
 
     /// Makes sure that the page has met no error, and did nothing that it may not do.

@@ -70,6 +70,26 @@ async fn an_operator_sees_a_failover_and_drains_a_node() {
 }
 
 #[test]
+fn a_click_counts_although_the_cluster_changes_between_press_and_release() {
+    waltz_databases::needs!(&[("chromium", "chromium")]);
+    let mut browser = Browser::start();
+    let data = tempfile::tempdir().unwrap();
+    let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
+    browser.open(&format!("http://{}/", node.http.as_deref().unwrap()));
+    browser.until_shown("1 of 1 partition in 1 log takes appends");
+    browser.until_shown("Nothing is wrong.");
+    browser.click_slowly("Drain…", |browser| {
+        let made = node.run(["admin", "log", "create", "orders", "--partitions=2"]);
+        assert!(made.status.success(), "{made:?}");
+        browser.until_shown("3 of 3 partitions in 2 logs take appends");
+        browser.until_shown("Nothing is wrong.");
+    });
+    browser.until_shown("node 1 must not be stopped yet");
+    browser.until("document.querySelector('.nodes td.number').textContent === '3'");
+    browser.assert_untroubled();
+}
+
+#[test]
 fn texts_of_users_stay_texts_and_are_found_by_keyboard() {
     waltz_databases::needs!(&[("chromium", "chromium")]);
     let mut browser = Browser::start();
