@@ -166,7 +166,7 @@ def test_a_call_whose_query_always_fails_gets_its_error(scenario: Scenario) -> N
 def test_a_decision_that_declines_by_raising_runs_once(scenario: Scenario) -> None:
     """A slow trial, as in a cold JVM, takes no further decision. Only then may a refusal need a second run."""
     consumer = scenario.mount()
-    for attempt in range(10):
+    for attempt in range(50):
         counter = scenario.switch()
         counter.turn_off()
         before, after = calling(scenario, f"before-{attempt}"), calling(scenario, f"after-{attempt}")

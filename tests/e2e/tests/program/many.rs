@@ -11,7 +11,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many partitions are open, as the node tells.
 fn open(node: &Node) -> usize {
-    let output = node.run(["status", "--json"]);
+    // By default the command gives up after 3 s, and on a busy machine the node may be silent for longer while it
+    // creates its partitions.
+    let output = node.run(["status", "--json", "--timeout=60s"]);
     assert!(output.status.success(), "{output:?}");
     let lines: [Value; 1] = json_lines(&output).try_into().expect("a line");
     let partitions = lines[0]["partitions"].as_array().cloned().unwrap_or_default();
