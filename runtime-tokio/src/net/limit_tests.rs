@@ -55,7 +55,8 @@ async fn peers_that_shake_no_hands_hold_up_others_only_for_their_time() {
     let conn = ConnectionId::dialed(1);
     client.net.connect(conn, &Address(address.0.replace("127.0.0.1", "localhost")));
     client.net.send(conn, frame(1, 1));
-    // Only the first two peers' time is skipped, because the client's time begins when that of the others ends.
+    // The clock skips only the timeout of the first two peers. The server accepts the client as soon as the other two
+    // time out, so skipping further could time the client out too.
     assert!(skipping_time(server.while_polled(is_closed(&mut silent[1]))).await);
     client.while_polled(server.opened()).await;
     assert_eq!(client.while_polled(server.received()).await.1, frame(1, 1));

@@ -234,8 +234,8 @@ impl Browser {
         self.mouse("mouseReleased", &place);
     }
 
-    /// Scrolls to a button or link, and returns its middle. It is `window.aim` until a click reaches it, and the page
-    /// gets no other click until then.
+    /// Scrolls to a button or link, and returns the coordinates of its center. The element stays in `window.aim` until
+    /// a click reaches it. Clicks on anything else are blocked until then.
     #[track_caller]
     fn aim_at(&mut self, text: &str) -> Value {
         self.until(&format!(
