@@ -4,7 +4,7 @@
 
   <groupId>waltz</groupId>
   <artifactId>waltz-client</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>The client of Waltz, a replicated write-ahead log with optimistic locking</description>
   <licenses>
     <license><name>Apache-2.0</name></license>

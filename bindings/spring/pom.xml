@@ -4,7 +4,7 @@
 
   <groupId>waltz</groupId>
   <artifactId>waltz-spring-boot-starter</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>Spring Boot integration of Waltz: transactions, auto-configuration, health, metrics and traces</description>
   <licenses>
     <license><name>Apache-2.0</name></license>

@@ -11,7 +11,7 @@
 
   <groupId>waltz.examples</groupId>
   <artifactId>shop</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>An order service on Waltz, Spring Boot and JPA</description>
 
   <properties>
@@ -20,7 +20,7 @@
   </properties>
 
   <dependencies>
-    <dependency><groupId>waltz</groupId><artifactId>waltz-spring-boot-starter</artifactId><version>0.2.0</version></dependency>
+    <dependency><groupId>waltz</groupId><artifactId>waltz-spring-boot-starter</artifactId><version>0.3.0</version></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-actuator</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-data-jpa</artifactId></dependency>
     <dependency><groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-flyway</artifactId></dependency>

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>waltz</groupId>
   <artifactId>kafka-client-tests</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <properties>
     <kafka.version>4.4.0</kafka.version>
     <maven.compiler.release>25</maven.compiler.release>

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>waltz</groupId>
   <artifactId>compare-with-kafka</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>

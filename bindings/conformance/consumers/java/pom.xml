@@ -10,7 +10,7 @@
 
   <groupId>waltz</groupId>
   <artifactId>waltz-conformance</artifactId>
-  <version>0.2.0</version>
+  <version>0.3.0</version>
   <description>The Java consumers of the conformance suite</description>
 
   <properties><java.version>25</java.version></properties>
