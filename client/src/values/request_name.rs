@@ -1,7 +1,7 @@
 //! `RequestName`, the idempotency key of an append or a decision. `writing/conditional/` searches the log for it.
 
 use thiserror::Error;
-use waltz_protocol::id::{Mark, TransactionId};
+use waltz_protocol::id::TransactionId;
 use waltz_protocol::locks::PartitionLocalLock;
 
 /// An idempotency key, for [`Client::append_once`](crate::Client::append_once) or
@@ -19,13 +19,6 @@ impl RequestName {
     /// refused. After the window, a name may be forgotten.
     pub fn new(name: &str) -> Self {
         Self { lock: PartitionLocalLock::keyed("waltz-request", name) }
-    }
-
-    /// Has no effect.
-    #[deprecated = "the whole log is searched for a name, so remove this call"]
-    #[must_use]
-    pub fn since(self, _: Mark) -> Self {
-        self
     }
 
     /// The lock under which the log stores the name.

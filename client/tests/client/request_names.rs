@@ -1,4 +1,4 @@
-//! Tests named requests with the mark of 0.1.5 and under retention, and a log's window for names.
+//! Tests named requests in long logs and under retention, and a log's window for names.
 
 use std::time::Duration;
 
@@ -16,25 +16,22 @@ use waltz_core::cluster::name_hold;
 use crate::gated::P;
 
 #[tokio::test(start_paused = true)]
-#[expect(deprecated, reason = "programs of 0.1.5 call `since`")]
-async fn a_retry_with_a_later_since_is_not_appended_again() {
+async fn a_name_is_searched_in_the_whole_log() {
     let cluster = TestCluster::start();
     let client = cluster.client(NoDatabase::newest()).await;
-    let name = |since| RequestName::new("payment-17").since(since);
-    let pay =
-        async |since| client.append_once(P, AppendRequest::new("25"), name(since), None).await;
-    let id = pay(Mark::NONE).await.unwrap().id;
+    let name = RequestName::new("payment-17");
+    let pay = async || client.append_once(P, AppendRequest::new("25"), name, None).await;
+    let id = pay().await.unwrap().id;
     // The first retry finds the name by fetching, and the second through the index.
     for others in [1, 1000] {
         let group = (0..others).map(|_| AppendRequest::new("")).reduce(AppendRequest::followed_by);
-        let end = client.append(P, group.unwrap()).await.unwrap().mark();
-        assert_eq!(pay(end).await, Ok(AppendedOnce { id, is_repeated: true }));
-        assert_eq!(client.find_request(P, name(end)).await, Ok(Some(id)));
+        client.append(P, group.unwrap()).await.unwrap();
+        assert_eq!(pay().await, Ok(AppendedOnce { id, is_repeated: true }));
+        assert_eq!(client.find_request(P, name).await, Ok(Some(id)));
     }
 
-    let end = client.end_of(P).await.unwrap();
     client.operate(OperatorRequest::trim_by_force(P, id.mark())).await.unwrap();
-    let unknown = client.find_request(P, name(end)).await;
+    let unknown = client.find_request(P, name).await;
     assert!(matches!(unknown, Err(OnceError::Search(FeedError::Trimmed { .. }))), "{unknown:?}");
 }
 

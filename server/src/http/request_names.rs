@@ -10,7 +10,6 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use serde::Serialize;
 use tokio::time::timeout;
-use waltz_admin::values::log_mark::LogMark;
 use waltz_client::{PartitionId, PartitionLocalLock};
 
 use super::answer::json;
@@ -117,8 +116,6 @@ pub(super) async fn look_up(
 ) -> Result<Response, Refusal> {
     let mut query = Query::of(&request.uri);
     let name: String = query.text("name", IDEMPOTENCY_KEY_BYTES, str::parse)?.unwrap_or_default();
-    // Callers of 0.1.5 send `since`, which has no effect.
-    query.one("since", str::parse::<LogMark>)?;
     query.end()?;
     check_name("`name`", &name, IDEMPOTENCY_KEY_BYTES)?;
     let (log, _) = caller.follow(partition).await?;

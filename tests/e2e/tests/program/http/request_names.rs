@@ -54,7 +54,8 @@ fn a_stateless_service_appends_once_with_its_callers_key() {
     let find = |query: &str| get(address, &format!("/v1/partitions/0/requests?{query}"));
     assert_eq!(find("name=7.a").of_status(200)["id"], 0);
     assert_eq!(find("name=c").of_status(200)["committed"], false);
-    assert_eq!(find("name=b&since=1").of_status(200)["id"], 1);
+    assert_eq!(find("name=b").of_status(200)["id"], 1);
+    find("name=b&since=1").of_status(400);
     find("").of_status(400);
 
     let one = json!({"partition": 0, "data": "x"});
