@@ -66,13 +66,6 @@ def test_a_request_is_found_by_its_name(cluster, client):
     assert client.find_request(0, "payment-1") == asyncio.run(find("payment-1")) == 1
 
 
-def test_a_retry_with_a_later_since_is_not_appended_again(client):
-    first = client.append_once(0, "payment-1", Draft("25")).id
-    assert client.find_request(0, "payment-1", since=first) == first
-    again = client.append_once(0, "payment-1", Draft("25"), since=first)
-    assert (again.id, again.repeated) == (first, True)
-
-
 def test_every_append_takes_a_draft(cluster, client):
     lock = waltz.Lock("order", 17)
     draft = waltz.Draft("a", event="placed", header=3, labels={"by": "ada"}, append_locks=[lock], tags=[lock])

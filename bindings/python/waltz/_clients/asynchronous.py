@@ -224,7 +224,6 @@ class AsyncClient(AsyncEntityDecisions):
         request: str,
         drafts: Draft | Iterable[Draft],
         *,
-        since: int = NOTHING,
         unless: Query | None = None,
         at: int | None = None,
         timeout: float | None = None,
@@ -235,7 +234,7 @@ class AsyncClient(AsyncEntityDecisions):
         id, repeated = await self._ask("append_once", request, *arguments)
         return AppendedOnce(id, bool(repeated))
 
-    async def find_request(self, partition: int, request: str, *, since: int = NOTHING) -> int | None:
+    async def find_request(self, partition: int, request: str) -> int | None:
         """Returns the id of a named request, or `None` if it is not committed, like `Client.find_request`."""
         id: int | None = await self._ask("find_request", request, partition)
         return id

@@ -257,7 +257,6 @@ class Client(EntityDecisions):
         request: str,
         drafts: Draft | Iterable[Draft],
         *,
-        since: int = NOTHING,
         unless: Query | None = None,
         at: int | None = None,
         timeout: float | None = None,
@@ -265,15 +264,14 @@ class Client(EntityDecisions):
     ) -> AppendedOnce:
         """Appends a transaction or group at most once per `request` name. After any error it is safe to call again.
 
-        The whole log is searched for earlier attempts, and `since` has no effect. A log with retention needs an archive
-        or a window for names (`waltz admin log names`), or else the call raises `Refused`. After the window, a name may
-        be forgotten.
+        The whole log is searched for earlier attempts. A log with retention needs an archive or a window for names
+        (`waltz admin log names`), or else the call raises `Refused`. After the window, a name may be forgotten.
         """
         arguments = self._group_arguments(partition, drafts, unless, at, timeout, retries)
         id, repeated = self._native.ask("append_once", request, *arguments)
         return AppendedOnce(id, bool(repeated))
 
-    def find_request(self, partition: int, request: str, *, since: int = NOTHING) -> int | None:
+    def find_request(self, partition: int, request: str) -> int | None:
         """Returns the id of a named request, or `None` if it is not committed. It searches like `append_once`.
 
         A service can so answer a retry before it decides. An attempt that is still in flight may commit afterwards, so

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from .._native import Object
 from .._support.tracing import current_labels, with_trace
-from .._values import NOTHING, Lock, Match, Query, alternatives, checked_mark
+from .._values import Lock, Match, Query, alternatives, checked_mark
 from .draft import Draft, group_arguments, members
 
 
@@ -52,8 +52,8 @@ class Attachments:
         self._unless = (self._unless or []) + condition
         self._at = at if self._at is None else min(self._at, at)
 
-    def once(self, request: str, *, since: int = NOTHING) -> None:
-        """Names the request, so that it is committed at most once. `since` has no effect.
+    def once(self, request: str) -> None:
+        """Names the request, so that it is committed at most once.
 
         If the name is already in the log, the call raises `Repeated` even if the function declines or raises, so call
         this first. The argument `request` of `decide` does the same, and allows a fingerprint and a stored answer.

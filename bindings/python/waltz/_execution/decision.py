@@ -11,7 +11,7 @@ from .._errors import TimedOut, failure_of
 from .._iterators import consume
 from .._native import Object
 from .._support.tracing import current_labels, with_trace
-from .._values import NOTHING, Data, Lock, Query, alternatives, checked_mark, micros
+from .._values import Data, Lock, Query, alternatives, checked_mark, micros
 from .caller import Caller
 from .closing import Closer
 from .deadlocks import Deadlocks
@@ -66,8 +66,8 @@ class Decision:
         condition = alternatives(unless)
         self._draft, self._lists = members(drafts), [(condition, _copy(condition))]
 
-    def once(self, request: str, *, since: int = NOTHING) -> None:
-        """Names the request, so that it is committed at most once. `since` has no effect.
+    def once(self, request: str) -> None:
+        """Names the request, so that it is committed at most once.
 
         If the name is already in the log, this execution is discarded even if it declines or raises, so call this
         first. `submit` then raises `Repeated`, and a job that returns is completed without its result.

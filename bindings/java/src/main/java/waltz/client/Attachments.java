@@ -53,12 +53,6 @@ public final class Attachments {
         return this;
     }
 
-    /** @deprecated {@code since} has no effect. Use {@link #once(String)}. */
-    @Deprecated
-    public Attachments once(String request, long since) {
-        return once(request);
-    }
-
     /** Whether the decision has added nothing but request names. */
     synchronized boolean isEmpty() {
         return draft == null;

@@ -43,12 +43,6 @@ public record Job(String id, String key, int attempt, Transaction transaction) {
         RunningJobs.handleOf(this).ask("once", request);
     }
 
-    /** @deprecated {@code since} has no effect. Use {@link #once(String)}. */
-    @Deprecated
-    public void once(String request, long since) {
-        once(request);
-    }
-
     /**
      * Sets the job's final decision, which runs on the handler's thread after the handler has returned. Its transaction
      * is the job's result. After a conflict only the decision runs again, so it can record a call to another system

@@ -46,10 +46,4 @@ public interface TransactionBuilder {
     default void once(String request) {
         throw new UnsupportedOperationException("this builder does not belong to a client, and cannot name a request");
     }
-
-    /** @deprecated {@code since} has no effect. Use {@link #once(String)}. */
-    @Deprecated
-    default void once(String request, long since) {
-        once(request);
-    }
 }

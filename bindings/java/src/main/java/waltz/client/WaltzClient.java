@@ -223,13 +223,6 @@ public class WaltzClient implements AutoCloseable {
             .thenApply(result -> new AppendedOnce((Long) result.get(0), result.get(1).equals(1L)));
     }
 
-    /** @deprecated {@code since} has no effect. Use {@link #appendOnce(int, String, CallLimits, Draft)}. */
-    @Deprecated
-    public CompletableFuture<AppendedOnce> appendOnce(int partitionId, String request, long since, CallLimits limits,
-        Draft draft) {
-        return appendOnce(partitionId, request, limits, draft);
-    }
-
     /**
      * Returns the id of a named request, or an empty result if it is not committed. A service can so answer a retry
      * before it decides. An attempt that is still in flight may commit afterwards, so the append or decision needs the
@@ -237,12 +230,6 @@ public class WaltzClient implements AutoCloseable {
      */
     public OptionalLong findRequest(int partitionId, String request) {
         return Reply.optional(client.ask("find_request", request, partitionId));
-    }
-
-    /** @deprecated {@code since} has no effect. Use {@link #findRequest(int, String)}. */
-    @Deprecated
-    public OptionalLong findRequest(int partitionId, String request, long since) {
-        return findRequest(partitionId, request);
     }
 
     /**

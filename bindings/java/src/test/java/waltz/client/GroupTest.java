@@ -37,7 +37,6 @@ class GroupTest extends OnCluster {
         assertEquals(OptionalLong.empty(), client.findRequest(0, "payment-1"));
         client.appendOnce(0, "payment-1", new Draft("25")).join();
         assertEquals(OptionalLong.of(0), client.findRequest(0, "payment-1"));
-        assertEquals(OptionalLong.of(0), client.findRequest(0, "payment-1", 0));
     }
 
     @Test
