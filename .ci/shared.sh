@@ -93,16 +93,31 @@ previous_release_sources() {
 }
 
 # Sets WALTZ_TEST_PREVIOUS_PROGRAM to the absolute path of the previous release's `waltz`. Builds it unless the variable
-# names it.
+# names it. No test judges its speed, so only its checksums and its allocator are optimized.
 need_previous_program() {
   local sources
   if [ -z "${WALTZ_TEST_PREVIOUS_PROGRAM:-}" ]; then
     step 'build of the previous release'
     sources=$(previous_release_sources)
-    (cd "$sources" && cargo build --release --locked -p waltz-server)
-    WALTZ_TEST_PREVIOUS_PROGRAM=$sources/target/release/waltz
+    (cd "$sources" && cargo build --profile previous --locked -p waltz-server \
+      --config=profile.previous.{inherits=\"release\",opt-level=0,codegen-units=16} \
+      --config=profile.previous.package.{crc-fast,crc32c,libmimalloc-sys}.opt-level=2)
+    WALTZ_TEST_PREVIOUS_PROGRAM=$sources/target/previous/waltz
   fi
   WALTZ_TEST_PREVIOUS_PROGRAM=$(realpath -e "$WALTZ_TEST_PREVIOUS_PROGRAM")
+}
+
+# Sets previous_sources and previous_packages to the folders of the previous release's sources and unoptimized packages.
+# The first part that needs the packages builds them for all.
+need_previous_packages() {
+  need_previous_program
+  previous_sources=$(previous_release_sources)
+  previous_packages=$previous_sources/target/packages
+  [ ! -e "$previous_packages/SHA256SUMS" ] || return 0
+  step 'the packages of the previous release'
+  "$previous_sources/bindings/test" tools
+  command -v dpkg-shlibdeps >/dev/null || debian_install dpkg-dev
+  "$previous_sources/deploy/packages/build.sh" --quick --program "$WALTZ_TEST_PREVIOUS_PROGRAM"
 }
 
 # Runs one test program. With --workspace, its crates have the features of `cargo test --workspace`, so all parts share

@@ -13,6 +13,7 @@ import signal
 import sys
 import tempfile
 import threading
+import tomllib
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -55,16 +56,21 @@ def with_tutorial(page: str, old_packages: Path) -> str:
     """Replaces the comment that names a tutorial of the previous release with the text of that tutorial."""
 
     def text_of(comment: re.Match[str]) -> str:
-        text, end, _ = (run.ROOT / comment[1]).read_text().partition(comment[2])
-        if not end:
-            raise Failure(f'{comment[1]} does not say "{comment[2]}"')
-        commit = (ROOT / ".ci/previous-release").read_text().strip()
-        text = text.replace("--git URL", f"--git {shlex.quote(ROOT.as_uri())} --rev {commit}")
+        text = (run.ROOT / comment["file"]).read_text()
+        for phrase in comment["start"], comment["end"]:
+            if phrase and phrase not in text:
+                raise Failure(f'{comment["file"]} does not say "{phrase}"')
+        text = text[text.index(comment["start"] or "") : text.index(comment["end"])]
         text = text.replace("/path/to/packages", shlex.quote(str(old_packages)))
         # The tutorial's headings must not end its background processes.
         return text.replace("\n## ", "\n### ")
 
-    return re.sub(r'<!-- follow (\S+) up to "(.+)" -->', text_of, page)
+    return re.sub(r'<!-- follow (?P<file>\S+)(?: from "(?P<start>.+)")? up to "(?P<end>.+)" -->', text_of, page)
+
+
+def version_of(sources: Path) -> str:
+    version: str = tomllib.loads((sources / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    return version
 
 
 def follow(name: str, old_packages: Path, work: Path) -> None:
@@ -107,6 +113,8 @@ def main() -> None:
             os.environ.update(
                 OLD_SOURCES=str(run.ROOT),
                 OLD_PACKAGES=str(old_packages),
+                OLD_VERSION=version_of(run.ROOT),
+                NEW_VERSION=version_of(ROOT),
                 NEW_SOURCES=str(ROOT),
                 NEW_PACKAGES=str(arguments.new_packages.resolve(strict=True)),
                 PGHOST=postgres.host,
@@ -114,6 +122,8 @@ def main() -> None:
                 PGUSER="waltz",
                 PROVIDER_URL=provider_url,
                 PROVIDER_REQUESTS=f"{work}/requests",
+                # Compiling all modules of a framework takes longer than importing the few that a program uses.
+                PIP_COMPILE="0",
             )
             try:
                 follow(name, old_packages, Path(work))

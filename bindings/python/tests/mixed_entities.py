@@ -20,7 +20,7 @@ import waltz
 from waltz_testkit.nodes import Node
 from waltz_testkit.waiting import until
 
-# Each line of the input is a call. The snapshot code of `Show` turns the keys of its seats into strings.
+# Each line of the input is a call.
 SERVICE = """
 import json, sys, waltz
 
@@ -31,20 +31,15 @@ class Account(waltz.Entity):
     def snapshot(self): return vars(self)
     def restore(self, snapshot): vars(self).update(snapshot)
 
-class Show(Account):
-    kind = "show"
-    def __init__(self): self.seats = {}
-    def apply(self, change): self.seats[change["seat"]] = "sold"
-
 with waltz.connect(sys.argv[1]) as client:
-    handles = {it.kind: client.entities(it, 1, snapshots=1) for it in (Account, Show)}
-    for kind, call, *arguments in map(json.loads, sys.stdin):
+    accounts = client.entities(Account, 1, snapshots=1)
+    for call, *arguments in map(json.loads, sys.stdin):
         if call == "add":
             change = {"seat": arguments[0], "padding": "x" * 100_000}
-            handles[kind].decide("a", lambda _: ([change], None))
-        elif call == "repair":
-            handles[kind].repair("a", arguments[0], [{"seat": arguments[1]}], reason="a typo")
-        seats = list(handles[kind].read("a").seats)
+            accounts.decide("a", lambda _: ([change], None))
+        else:
+            accounts.repair("a", arguments[0], [{"seat": arguments[1]}], reason="a typo")
+        seats = accounts.read("a").seats
         client.flush()
         print(json.dumps(seats), flush=True)
 """
@@ -91,7 +86,7 @@ async def main():
 asyncio.run(main())
 """
 
-# Changes are as in `BANK`. Only this release can run `check_out`. `lose` lets another program win its first attempts.
+# Changes are as in `BANK`. `lose` lets another program win its first attempts.
 MARKET = """
 import asyncio, contextlib, json, sqlite3, sys, tempfile, waltz
 
@@ -126,7 +121,7 @@ async def add(kind, key, names):
         try:
             return await handles[kind].decide_with(key, decide)
         except waltz.Repeated as repeat:
-            return getattr(repeat, "answer", "repeated")
+            return repeat.answer if repeat.has_answer else "repeated"
     return await asyncio.gather(*map(add_once, names))
 
 async def lose(times):
@@ -140,10 +135,7 @@ async def lose(times):
         await handles["till"].decide("shop", decide)
 
 async def read(entities):
-    try:
-        return [(await handles[kind].read(key)).total for kind, key in entities]
-    except waltz.Unreadable as blocked:
-        return {"unreadable": blocked.id}
+    return [(await handles[kind].read(key)).total for kind, key in entities]
 
 async def project(entities):
     def model(of):
@@ -168,7 +160,8 @@ async def main():
 asyncio.run(main())
 """
 
-# A job fails if its data or change is among those given to `start`. Only this release has `ends` and `subscribes`.
+# A job fails if its data or change is among those given to `start`. If `ends` is false, so does the end of an
+# exhausted job.
 JOBS = """
 import json, sys, waltz
 
@@ -189,10 +182,7 @@ def start(name, fails, options, ends=None, subscribes=False):
     options |= {"backoff": 0.1, "max_backoff": 0.1, "start": "beginning"}
     options |= {} if ends is None else {"on_exhausted": end}
     options |= {"entities": parcels} if subscribes else {}
-    try:
-        workers[name] = client.worker(name, **options)(handle)
-    except ValueError as refusal:
-        return str(refusal)
+    workers[name] = client.worker(name, **options)(handle)
 
 def stop(name):
     workers.pop(name).close()
@@ -231,7 +221,7 @@ class Instance:
 
 
 def check_transfers(stack: contextlib.ExitStack, address: str, previous: str) -> None:
-    """Both releases pay from one wallet at once. This release appends its overlapping decisions in atomic groups."""
+    """Both releases pay from one wallet at once, and append their overlapping decisions in atomic groups."""
     old, new = (Instance(stack, address, package, BANK) for package in (previous, None))
     payees = list("abcdefgh")
     pairs = [["payer", payee] for payee in payees]
@@ -239,8 +229,7 @@ def check_transfers(stack: contextlib.ExitStack, address: str, previous: str) ->
     shared = 0
     with ThreadPoolExecutor(2) as pool:
         for _ in range(turns):
-            _, sharing = pool.map(lambda instance: instance.call("pay", pairs), (old, new))
-            shared += sharing
+            shared += sum(pool.map(lambda instance: instance.call("pay", pairs), (old, new)))
     assert shared > 0, "no decision has run on an uncommitted result"
     for instance in old, new, Instance(stack, address, previous, BANK):
         assert instance.call("read", ["payer", *payees]) == [-2 * turns * len(payees), *[2 * turns] * len(payees)]
@@ -249,31 +238,36 @@ def check_transfers(stack: contextlib.ExitStack, address: str, previous: str) ->
 
 
 def check_market(stack: contextlib.ExitStack, address: str, previous: str) -> None:
-    """This release checks out over three types, while the previous one adds to the same till."""
+    """The releases take turns: one checks out over three types, while the other adds to the same till."""
     old, new = (Instance(stack, address, package, MARKET) for package in (previous, None))
     orders = list(map(str, range(40)))
+    tips = [f"tip-{turn}" for turn in range(5)]
     shared = 0
     with ThreadPoolExecutor(1) as pool:
-        for first in range(0, len(orders), 8):
-            adding = pool.submit(old.call, "add", "till", "shop", [f"tip-{first}"])
-            shared += new.call("check_out", orders[first : first + 8])
+        for turn, tip in enumerate(tips):
+            buyer, tipper = (old, new) if turn % 2 else (new, old)
+            adding = pool.submit(tipper.call, "add", "till", "shop", [tip])
+            shared += buyer.call("check_out", orders[8 * turn : 8 * turn + 8])
             assert adding.result() == ["added"]
     assert shared > 0, "no checkout has run on an uncommitted result"
-    assert old.call("add", "till", "shop", orders) == ["repeated"] * len(orders)
-    assert new.call("add", "till", "shop", ["tip-0", *orders]) == ["repeated", *({"order": it} for it in orders)]
+    answers = ["repeated"] * len(tips) + [{"order": it} for it in orders]
+    for instance in old, new:
+        assert instance.call("add", "till", "shop", tips + orders) == answers
 
-    for instance in new, old, new:
-        instance.call("lose", 5)
     with waltz.connect(address) as client:
-        claims = client.history(0, waltz.Match(["waltz-claim"], [waltz.Lock("till", "shop")])).transactions
-    assert {"lease" in it.labels for it in claims} == {False, True}, "both releases have to claim"
+        query = waltz.Match(["waltz-claim"], [waltz.Lock("till", "shop")])
+        claims = len(client.history(0, query).transactions)
+        for instance in new, old, new:
+            instance.call("lose", 5)
+            earlier, claims = claims, len(client.history(0, query).transactions)
+            assert claims > earlier, "both releases have to claim"
 
     expected = {("listing", "lamp"): -40, ("till", "shop"): 3 * 40 + 5 + 3 * 6}
     expected |= {("listing", "tagged"): 0, ("till", "tagged"): 0} | {("order", it): 1 for it in orders}
     for instance in old, new, *(Instance(stack, address, package, MARKET) for package in (previous, None)):
         for call in "read", "project":
             assert instance.call(call, list(expected)) == list(expected.values()), call
-    print(f"{len(orders)} checkouts and {len(claims)} claims are shared; {shared} ran on uncommitted results")
+    print(f"{len(orders)} checkouts and {claims} claims are shared; {shared} ran on uncommitted results")
 
 
 class Jobs:
@@ -292,87 +286,66 @@ class Jobs:
         return [it.data.decode() for it in self.client.history(0, waltz.Match([event])).transactions]
 
 
-def check_exhausted_jobs(jobs: Jobs) -> None:
-    """The previous release runs an exhausted job's handler once more, and parks the job if that fails."""
-    options = {"events": ["due"], "attempts": 1}
-    assert jobs.new.call("start", "pay", ["a", "b"], options, False) is None
-    for name in "ab":
-        jobs.client.append(0, name, event="due")
-    until(lambda: str(jobs.command("jobs", "pay")).count("attempts are used up") == 2, "both jobs to be exhausted")
-    jobs.new.call("stop", "pay")
-    names = list(map(str, range(30)))
-    assert jobs.old.call("start", "pay", ["b", *names], options) is None
-    until(lambda: jobs.results("pay-done") == ["a"] and jobs.command("parked", "pay"), "the previous release's jobs")
-
-    assert jobs.new.call("start", "pay", ["b", *names], options, True) is None
-    for name in names:
-        jobs.client.append(0, name, event="due")
-    until(lambda: len(jobs.results("pay-ended")) + len(jobs.command("parked", "pay")) == 31, "all jobs to fail")
-    jobs.old.call("stop", "pay")
-    parked = jobs.command("parked", "pay")
-    for job in parked:
-        jobs.command("retry", "pay", job["job"])
-    until(lambda: not jobs.command("jobs", "pay"), "all jobs to end")
-    assert (jobs.results("pay-done"), sorted(jobs.results("pay-ended"))) == (["a"], sorted(["b", *names]))
-    print(f"31 exhausted jobs have ended once, of which the previous release had parked {len(parked)}")
+def check_exhausted_jobs(jobs: Jobs, name: str, first: Instance, second: Instance) -> None:
+    """One release uses up the attempts of two jobs, and the other ends them without running their handler."""
+    options = {"events": [f"{name}-due"], "attempts": 1}
+    first.call("start", name, ["a", "b"], options, False)
+    for data in "ab":
+        jobs.client.append(0, data, event=f"{name}-due")
+    until(lambda: str(jobs.command("jobs", name)).count("attempts are used up") == 2, "both jobs to be exhausted")
+    first.call("stop", name)
+    second.call("start", name, [], options, True)
+    until(lambda: not jobs.command("jobs", name), "both jobs to end")
+    assert (jobs.results(f"{name}-done"), sorted(jobs.results(f"{name}-ended"))) == ([], ["a", "b"])
 
 
-def check_parts(jobs: Jobs) -> None:
-    """The previous release reads the records of a job's parts, and never runs the handler of such a job."""
-    whole = {"events": ["parcel"], "key": "key.0"}
-    assert jobs.new.call("start", "ship", ["y"], {"attempts": 1}, None, True) is None
-    assert "set its version" in jobs.old.call("start", "ship", [], whole)
-    assert jobs.old.call("start", "count", [], whole) is None
+def check_parts(jobs: Jobs, name: str, first: Instance, second: Instance) -> None:
+    """One release parks the parcel's job at its second change, and the other continues there."""
+    first.call("start", name, ["y"], {"attempts": 1}, None, True)
+    until(lambda: jobs.command("parked", name), "the second part to be parked")
+    first.call("stop", name)
+    (job,) = jobs.command("parked", name)
+    jobs.command("retry", name, job["job"])
+    second.call("start", name, [], {}, None, True)
+    until(lambda: not jobs.command("jobs", name), "the job to end")
+    assert jobs.results(f"{name}-done") == ["x", "y", "z"]
+
+
+def check_jobs(jobs: Jobs) -> None:
     jobs.old.call("pack", ["x", "y", "z"])
-    until(lambda: jobs.command("parked", "ship"), "the second part to be parked")
-    jobs.new.call("stop", "ship")
-    (job,) = jobs.command("parked", "ship")
-    jobs.command("retry", "ship", job["job"])
-    assert jobs.new.call("start", "ship", [], {}, None, True) is None
-    until(lambda: not jobs.command("jobs", "ship") and not jobs.command("jobs", "count"), "all jobs to end")
-    assert jobs.results("ship-done") == ["x", "y", "z"]
-    assert "upgrade is finished" in jobs.new.call("start", "count", [], {"version": 1}, None, True)
-    print("each part of a job has run once, and no handler of the previous release shares a subscription's name")
+    for name, instances in ("upgraded", (jobs.old, jobs.new)), ("rolled-back", (jobs.new, jobs.old)):
+        check_exhausted_jobs(jobs, f"pay-{name}", *instances)
+        check_parts(jobs, f"ship-{name}", *instances)
+    print("each release has ended the other's exhausted jobs, and has continued its job in parts")
 
 
-def check_tags(stack: contextlib.ExitStack, folder: str, old_program: str, previous: str, program: str) -> None:
-    """A tag is a change in both releases until the upgrade is finished, and no change from then on."""
-    till, lock = [["till", "shop"]], waltz.Lock("till", "shop")
+def check_upgrade(stack: contextlib.ExitStack, folder: str, old_program: str, previous: str, program: str) -> None:
+    """Both releases change an entity through a node of each release, until the upgrade is finished."""
+    till = [["till", "shop"]]
 
-    def instance(package: str | None) -> Instance:
-        return Instance(stack, address, package, MARKET)
+    def add(instances: list[Instance], total: int) -> None:
+        for number, instance in enumerate(instances):
+            assert instance.call("add", "till", "shop", [f"{total}-{number}"]) == ["added"]
+        for instance in *instances, Instance(stack, address, None, MARKET):
+            assert instance.call("read", till) == [total]
 
-    def append(total: int, **locks: Any) -> int:
-        with waltz.connect(address) as client:
-            return client.append(0, json.dumps([500, total]), event="offered", **locks)
-
-    def add_and_tag(total: int) -> None:
-        for number, it in enumerate([instance(None), old]):
-            assert it.call("add", "till", "shop", [f"{total}-{number}"]) == ["added"]
-        append(total + 2, tags=[lock])
-        assert [it.call("read", till) for it in (old, new, instance(None))] == [[total + 502]] * 3
-
-    with Node(old_program, folder, name="tags") as node:
+    with Node(old_program, folder, name="upgraded") as node:
         address = node.address
-        old, new = instance(previous), instance(None)
-        add_and_tag(0)
-    stack.enter_context(Node(program, folder, name="tags", listen=address))
-    add_and_tag(502)
+        old, new = (Instance(stack, address, package, MARKET) for package in (previous, None))
+        add([old, new], total=2)
+    stack.enter_context(Node(program, folder, name="upgraded", listen=address))
+    add([old, new], total=4)
 
     old.kill()
     upgrade = [program, "admin", "cluster", "upgrade", "--yes", f"--server={address}"]
     until(lambda: subprocess.run(upgrade, capture_output=True).returncode == 0, "the node to notice the kill")
-    assert instance(None).call("add", "till", "shop", ["upgraded"]) == ["added"]
-    append(1005, tags=[lock])
-    assert [it.call("read", till) for it in (new, instance(None))] == [[1005]] * 2
-    bare = append(1005, append_locks=[lock])
-    assert [it.call("read", till) for it in (new, instance(None))] == [{"unreadable": bare}] * 2
+    add([new], total=5)
 
     command = [sys.executable, "-c", MARKET, address]
     variables = os.environ | {"PYTHONPATH": previous}
     refused = subprocess.run(command, env=variables, input=json.dumps(["read", till]), capture_output=True, text=True)
     assert not refused.stdout and "no common protocol version" in refused.stderr, refused
-    print("tags are changes in both releases until the upgrade is finished, after which the previous one is refused")
+    print("both releases change an entity until the upgrade is finished, after which the previous one is refused")
 
 
 def check(stack: contextlib.ExitStack, old_program: str, previous: str, program: str) -> None:
@@ -390,27 +363,20 @@ def check(stack: contextlib.ExitStack, old_program: str, previous: str, program:
         instances = [Instance(stack, address, package) for package in (previous, None)]
         for turn in range(8):
             expected.append(len(expected))
-            assert instances[turn % 2].call("account", "add", expected[-1]) == expected
+            assert instances[turn % 2].call("add", expected[-1]) == expected
         id = client.append(0, "{seat: 0}", append_locks=[waltz.Lock("account", "a")], labels={"key.0": "a"})
         expected.append(len(expected))
-        assert instances[deployment % 2].call("account", "repair", id, expected[-1]) == expected
+        assert instances[deployment % 2].call("repair", id, expected[-1]) == expected
         client.flush()
     with contextlib.closing(sqlite3.connect(f"{folder}/db")) as rows:
         assert [seat for (seat,) in rows.execute("SELECT seat FROM seats ORDER BY rowid")] == expected
     snapshots = client.history(0, waltz.Match(["waltz-snapshot"])).transactions
-    assert any("fields" in it.labels for it in snapshots), "this release has written no snapshot"
-
-    old = Instance(stack, address, previous)
-    for seat in range(4):
-        old.call("show", "add", seat)
-    assert Instance(stack, address, None).call("show", "read") == [0, 1, 2, 3], "a faulty snapshot was used"
+    assert snapshots, "no instance has written a snapshot"
     print(f"{len(expected)} changes and {len(snapshots)} snapshots are shared, and the read model agrees")
     check_transfers(stack, address, previous)
     check_market(stack, address, previous)
-    jobs = Jobs(stack, address, old_program, previous)
-    check_exhausted_jobs(jobs)
-    check_parts(jobs)
-    check_tags(stack, folder, old_program, previous, program)
+    check_jobs(Jobs(stack, address, old_program, previous))
+    check_upgrade(stack, folder, old_program, previous, program)
 
 
 if __name__ == "__main__":

@@ -13,7 +13,6 @@ import tempfile
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 import waltz
 from waltz_testkit.nodes import Node
@@ -28,9 +27,8 @@ def apply(transaction: waltz.Transaction, statements: waltz.Statements) -> None:
 
 
 def database(file: Path, *skip_imports: str) -> waltz.Database:
-    # Version 0.1.5 has no such option.
-    options: Any = {"events": ["registered", "(none)"]} if hasattr(waltz, "DatabaseOptions") else {}
-    return waltz.Database(lambda: sqlite3.connect(file), apply, skip_imports=skip_imports, **options)
+    events = ["registered", "(none)"]
+    return waltz.Database(lambda: sqlite3.connect(file), apply, events=events, skip_imports=skip_imports)
 
 
 def rows(count: int) -> Iterator[waltz.Row]:

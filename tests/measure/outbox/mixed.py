@@ -1,13 +1,12 @@
 """Checks that instances of the previous release and of this one can share a database. `.ci/release sharing` runs it.
 
-Each release runs its own transfer service of `compare.py`, this one without and with trials, and is killed in turn.
+Each release runs its own transfer service of `compare.py`, without and with trials, and is killed in turn.
 The accounts must then equal those of a rebuild, which they don't if a transfer was skipped or applied twice.
 """
 
 import argparse
 import sys
 import tempfile
-from dataclasses import replace
 from pathlib import Path
 
 from instance import ACCOUNTS, CALLERS, Service
@@ -16,13 +15,12 @@ from psycopg_service import rebuild
 from stacks import HERE, open_service, run, started
 
 
-def share(survivor: tuple[list[str], Service], victim: tuple[list[str], Service]) -> None:
-    """Each instance has a command and a service. The services have the same name."""
-    service = survivor[1]
-    with started(survivor[0]) as staying:
+def share(service: Service, survivor: list[str], victim: list[str]) -> None:
+    """Runs the service in the instances that these two commands start."""
+    with started(survivor) as staying:
         open_service([staying], service)
-        with started(victim[0]) as leaving:
-            open_service([leaving], victim[1])
+        with started(victim) as leaving:
+            open_service([leaving], service)
             for payers in ACCOUNTS, 1:
                 print(f"{payers} payers: {run([staying, leaving], service, CALLERS, payers, 3).rate:,.0f}/s")
             # The victim is still under this load when it is killed.
@@ -46,13 +44,12 @@ def main() -> None:
     ):
         for database in "copy", "rebuilt":
             postgres.create(database)
-        command = [sys.executable, str(HERE / "psycopg_service.py"), nodes]
-        service = Service("bank", "waltz", postgres.port, "copy", partition=0)
-        old = ["env", f"PYTHONPATH={given.previous}", sys.executable, str(given.previous_service), nodes], service
+        new = [sys.executable, str(HERE / "psycopg_service.py"), nodes]
+        old = ["env", f"PYTHONPATH={given.previous}", sys.executable, str(given.previous_service), nodes]
         for kind in "waltz", "trials":
-            new = command, replace(service, kind=kind)
-            share(old, new)
-            share(new, old)
+            service = Service("bank", kind, postgres.port, "copy", partition=0)
+            share(service, old, new)
+            share(service, new, old)
         rebuild(nodes, 0, postgres.port, together=True)
         if postgres.accounts("copy") != postgres.accounts("rebuilt"):
             sys.exit("the shared database differs from a rebuild")
