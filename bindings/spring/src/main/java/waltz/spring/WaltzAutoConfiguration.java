@@ -59,10 +59,6 @@ public final class WaltzAutoConfiguration {
                 + "without-snapshot, wrap each handler in WaltzTemplate.withoutSnapshot. In place of read-only, make "
                 + "each handler a @WaltzWorker method");
         }
-        if (environment.containsProperty("waltz.database.skip")) {
-            throw new IllegalArgumentException("waltz.database.skip no longer exists, so remove it. The "
-                + "TransactionApplier gets only the events in waltz.database.events, and none of Waltz's own records");
-        }
         return new GuardedDataSources(
             Binder.get(environment).bindOrCreate("waltz.database", WaltzProperties.Database.class));
     }

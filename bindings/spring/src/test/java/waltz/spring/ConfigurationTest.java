@@ -81,7 +81,6 @@ class ConfigurationTest {
     void anApplierNeedsEventsAndOwnedTables() throws IOException {
         assertApplierIsRefused("set waltz.database.events", "waltz.database.owned-tables: note");
         assertApplierIsRefused("set waltz.database.owned-tables", "waltz.database.events: noted");
-        assertApplierIsRefused("waltz.database.skip no longer exists", "waltz.database.skip: workers");
     }
 
     @Test
