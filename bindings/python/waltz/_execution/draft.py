@@ -89,8 +89,7 @@ class Repeated(WaltzError):
         return await asyncio.to_thread(self.fetch)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # As state, the answer does not keep 0.1.5 from loading the pickle.
-        return type(self), (self.id,), {"_answer": self._answer}
+        return type(self), (self.id, None, self._answer)
 
 
 def alone(draft: Draft, header: int, *fields: object) -> list[Draft]:
