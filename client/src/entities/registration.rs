@@ -228,7 +228,7 @@ async fn declare(
 
 /// Whether the cluster is known to refuse clients of 0.1.5.
 async fn is_upgraded(client: &Client) -> bool {
-    client.status(None).await.is_ok_and(|node| node.protocol > Version::PREVIOUS)
+    client.status(None).await.is_ok_and(|node| node.protocol >= Version::RELEASE_0_2)
 }
 
 /// Like [`append_unless`] for partition 0, which the client need not mount.

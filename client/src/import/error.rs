@@ -4,7 +4,6 @@ use thiserror::Error;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use crate::values::error::{AppendError, ClientError, FeedError};
-use crate::workers::WorkerError;
 
 /// Why an import has stopped. Rows that it has appended stay in the log, and it is always safe to run it again.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -22,17 +21,6 @@ pub enum ImportError {
         key: String,
         /// What is wrong with the row.
         reason: String,
-    },
-    /// A worker still has the format that 0.1.2 wrote. Protocol 14 admits processes of that release, and they would treat
-    /// the imported events as jobs.
-    #[error(
-        "worker {worker:?} has the format of version 0.1.2, whose processes would run the imported {event:?} events as jobs; upgrade its processes, run `waltz worker upgrade {worker}`, and import again"
-    )]
-    OldWorker {
-        /// The worker's name.
-        worker: String,
-        /// The event that both the worker and a row have.
-        event: String,
     },
     /// A part of the log that may have rows of this import was trimmed, and is not in an archive.
     #[error(
@@ -71,9 +59,6 @@ pub enum ImportError {
     /// Rows can't be appended.
     #[error("the import can't append its rows: {0}")]
     Append(#[from] AppendError),
-    /// The definitions of the log's workers can't be read.
-    #[error("the import can't check the log's workers: {0}")]
-    Workers(#[from] WorkerError),
     /// The cluster does not answer.
     #[error(transparent)]
     Cluster(#[from] ClientError),

@@ -175,7 +175,7 @@ impl Format {
             .lock(self.lock_kind, self.lock)
             .append_lock(lock)
             .label(IMPORT_LABEL, &self.id);
-        // Readers of 0.1.5 take the last stored lock for the row's key.
+        // The row's key is its last stored lock, which an alias would displace.
         request.draft.labels.drop_aliases();
         if self.makes_jobs {
             request = request.label(JOB_LABEL, "");

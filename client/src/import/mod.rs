@@ -47,7 +47,6 @@ use crate::values::context::AppendRequest;
 use crate::values::envelope::is_valid_name;
 use crate::values::error::{AppendError, ClientError};
 use crate::values::planted::ClientBug;
-use crate::workers::OldWorkers;
 
 /// A batch, the rows that are in memory at a time, ends at so many rows or bytes.
 const BATCH_ROWS: usize = 4096;
@@ -168,7 +167,6 @@ pub struct ImportProgress {
 pub struct Import {
     options: ImportOptions,
     stored: StoredRows,
-    old_workers: OldWorkers,
     entity_kinds: EntityKinds,
     rehearsal: Option<Rehearsal>,
     /// Whether doubtful rows are imported: the option allows it, or an earlier run has imported such a row.
@@ -204,7 +202,6 @@ impl Client {
         stored.read_new_partitions().await?;
         Ok(Import {
             stored,
-            old_workers: OldWorkers::default(),
             entity_kinds: EntityKinds::read(self).await?,
             rehearsal: None,
             accepts_doubts: !options.is_strict,
@@ -252,8 +249,7 @@ impl Import {
     /// rows. It is cancel safe, and continues through failovers.
     ///
     /// # Errors
-    /// When a row is invalid, a worker for the rows still has the format that 0.1.2 wrote, or the cluster does not
-    /// answer in time.
+    /// When a row is invalid, or the cluster does not answer in time.
     pub async fn add(
         &mut self,
         rows: impl IntoIterator<Item = ImportRow>,
@@ -363,7 +359,6 @@ impl Import {
         }
         self.remove_stored_rows(&mut batch).await?;
         self.check_doubts(&batch)?;
-        self.check_workers(&batch).await?;
         if let Some(rehearsal) = &mut self.rehearsal {
             return rehearsal.add(batch).await;
         }
@@ -439,19 +434,6 @@ impl Import {
                 "row {} is imported although {reason}; later rows are not reported",
                 row.number
             );
-        }
-        Ok(())
-    }
-
-    async fn check_workers(&mut self, batch: &Batch) -> Result<(), ImportError> {
-        if self.stored.format.makes_jobs || batch.is_empty() {
-            return Ok(());
-        }
-        self.old_workers.refresh(&self.stored.client).await?;
-        for event in batch.values().flatten().filter_map(|row| row.request.draft.labels.event()) {
-            if let Some(worker) = self.old_workers.with_event(event) {
-                return Err(ImportError::OldWorker { worker: worker.into(), event: event.into() });
-            }
         }
         Ok(())
     }

@@ -85,12 +85,9 @@ struct Round {
 }
 
 struct Served {
-    node: NodeId,
     status: PartitionStatus,
     /// The mark that all archives have reached. Trimmed transactions count, because no archive can get them any more.
     archived: Mark,
-    /// Whether the server knows of the hold and takes appends nevertheless.
-    ignores_hold: bool,
 }
 
 impl Drop for Deletion<'_> {
@@ -197,16 +194,10 @@ impl<'a> Deletion<'a> {
         let mut obstacle = None;
         for (partition, served) in &round.partitions {
             let number = partition.within_log().0;
-            let Some(Served { node, status, archived, ignores_hold }) = served else {
+            let Some(Served { status, archived }) = served else {
                 obstacle.get_or_insert_with(|| format!("partition {number} is not served"));
                 continue;
             };
-            // Servers of 0.1.2 and 0.1.3 speak protocol 14 too, but would acknowledge appends that no archive gets.
-            if *ignores_hold {
-                return Err(self.refusal(&format!(
-                    "{node} serves partition {number}, and is too old to stop its appends. Upgrade that node"
-                )));
-            }
             let first = *self.first_seen.entry(*partition).or_insert(status.committed);
             let end = if self.attempt.is_some() { status.committed } else { first };
             obstacle = obstacle.or_else(|| lacking(*partition, *archived, end));
@@ -300,8 +291,7 @@ impl<'a> Deletion<'a> {
         let has_hold = |holds: &RetentionHolds| {
             holds.deletions(self.log).any(|one| Some(one) == self.attempt.as_deref())
         };
-        let knows_hold = has_hold(&before) && has_hold(&holds);
-        if !knows_hold {
+        if !(has_hold(&before) && has_hold(&holds)) {
             round.uninformed =
                 Some(format!("{node} has not heard of the deletion, or it was cancelled"));
         }
@@ -323,10 +313,9 @@ impl<'a> Deletion<'a> {
             });
             let held = marks.chain(is_unclaimed.then_some(Mark::NONE)).min();
             let archived = held.unwrap_or(status.committed).max(status.start);
-            let ignores_hold = knows_hold && !status.is_being_deleted;
             let newest = round.partitions.entry(status.partition).or_default();
             if newest.as_ref().is_none_or(|other| other.status.session < status.session) {
-                *newest = Some(Served { node, status, archived, ignores_hold });
+                *newest = Some(Served { status, archived });
             }
         }
         Ok(status.cluster.nodes.iter().filter(|one| one.live).map(|one| one.node).collect())

@@ -75,22 +75,10 @@ impl Client {
         mut after: Mark,
         upto: Mark,
     ) -> Result<Option<Transaction>, FetchError> {
-        let mut probe = after.next();
         while after < upto {
-            match self.fetch(partition, probe).await {
-                Ok(transaction) if probe == after.next() => return Ok(Some(transaction)),
-                Ok(_) => {
-                    return Err(FetchError::Failed(format!(
-                        "the server of partition {partition} reported transaction {probe} as trimmed, but has it; \
-                         try again, and upgrade that node if it runs 0.1.2"
-                    )));
-                }
-                // A server of 0.1.2 speaks protocol 14 too, but reports the log's start instead of the gap's end. The
-                // gap's last transaction is fetched next, to avoid passing over transactions that the archive has.
-                Err(FetchError::Trimmed { start, .. }) => {
-                    after = probe.mark();
-                    probe = start.min(upto).id().unwrap_or(probe).max(after.next());
-                }
+            match self.fetch(partition, after.next()).await {
+                Ok(transaction) => return Ok(Some(transaction)),
+                Err(FetchError::Trimmed { start, .. }) => after = start.max(after.next().mark()),
                 Err(error) => return Err(error),
             }
         }

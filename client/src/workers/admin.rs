@@ -65,18 +65,6 @@ impl Inspected<'_> {
         WorkerError::Invalid(format!("worker {:?} {reason}", self.store.name.text))
     }
 
-    /// Refuses a worker in format 1, because protocol 14 admits processes of 0.1.2 to it. Those can't read a diversion, and
-    /// would run a job twice at a time if it were parked and retried during an attempt.
-    fn expect_upgraded(&self) -> Result<(), WorkerError> {
-        match self.queue.definitions.is_upgraded() || !self.has_started {
-            true => Ok(()),
-            false => {
-                Err(self
-                    .refusal("has the format of version 0.1.2; run `waltz worker upgrade` first"))
-            }
-        }
-    }
-
     fn destination_of(&self, message: TransactionId) -> Option<PartitionId> {
         self.queue.outbox.iter().find(|(_, ids)| ids.contains(&message)).map(|(to, _)| *to)
     }
@@ -95,7 +83,6 @@ impl Inspected<'_> {
                 vec![Step::Delivered { to, last: id }]
             }
             Some(to) => {
-                self.expect_upgraded()?;
                 vec![Step::Divert { message: id, to, key: 0 }, parking(id), Step::Discard(id)]
             }
             None => vec![parking(id), Step::Discard(id)],
@@ -220,10 +207,7 @@ impl Client {
                     let reason = "can't park a timer before it fires, or a message before it is delivered; it can discard them";
                     return Err(inspected.refusal(reason));
                 }
-                Action::Park => {
-                    inspected.expect_upgraded()?;
-                    inspected.record(vec![parking(id)])?
-                }
+                Action::Park => inspected.record(vec![parking(id)])?,
             };
             if inspected.append(request, inspected.queue.mark).await?.is_some() {
                 return Ok(());
@@ -232,8 +216,8 @@ impl Client {
     }
 
     /// Upgrades a worker from the format that 0.1.2 wrote, and returns whether that was necessary. [`Self::worker`] does the
-    /// same, so only a worker that it has not opened needs this call. Processes of 0.1.2 then stop with an error. Existing
-    /// jobs keep their ids and keys. All partitions must be mounted.
+    /// same, so only a worker that it has not opened needs this call. Existing jobs keep
+    /// their ids and keys. All partitions must be mounted.
     ///
     /// # Errors
     /// When there is no such worker, or its state can't be read or changed.

@@ -38,7 +38,8 @@ mod idle;
 mod job;
 mod listing;
 mod liveness;
-mod old_workers;
+#[cfg(test)]
+mod old_format_tests;
 mod opening;
 pub(crate) mod options;
 mod registry;
@@ -70,7 +71,6 @@ use futures_util::future::join_all;
 use handle::AttemptHandle;
 pub use idle::{FailedJob, JobFailures};
 pub use job::{Completion, Job};
-pub(crate) use old_workers::OldWorkers;
 pub use options::{WorkerOptions, WorkerStart};
 pub use requests::{Envelope, Timer, message};
 pub use status::{JobState, JobStatus, ParkedJob, WorkerStatus};

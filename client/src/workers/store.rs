@@ -211,9 +211,10 @@ impl<'a> Store<'a> {
             && self.is_upgrade_finished().await?)
     }
 
+    /// Whether the cluster has finished its upgrade from 0.1.5.
     pub(super) async fn is_upgrade_finished(&self) -> Result<bool, ClientError> {
         let server = self.client.server_of(self.partition).await?;
-        Ok(self.client.status(Some(server)).await?.protocol > Version::PREVIOUS)
+        Ok(self.client.status(Some(server)).await?.protocol >= Version::RELEASE_0_2)
     }
 
     /// Begins format 3, unless that was done or a definition was appended after `mark`.

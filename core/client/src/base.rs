@@ -1,7 +1,7 @@
 //! `Base`, the state that all parts of the client's state machine share: configuration, identity, time, timer and the
 //! effect buffer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use waltz_protocol::locks::LockId;
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::{Random, Time};
-use waltz_protocol::wire::{ClientRequest, Message, TooLong, Version};
+use waltz_protocol::wire::{ClientRequest, Message, TooLong};
 
 use super::call::{Answer, CallId, Ending, Unanswered};
 use super::config::ClientConfig;
@@ -39,8 +39,6 @@ pub(super) struct Base {
     pub(super) batch_interval: Duration,
     /// The plain appends that the driver has not released yet.
     pub(super) withheld: BTreeSet<CallId>,
-    /// The protocol version of each open connection.
-    pub(super) versions: BTreeMap<ConnectionId, Version>,
     pub(super) random: Random,
     /// The time of this step.
     pub(super) now: Time,
@@ -67,7 +65,6 @@ impl Base {
             is_always_current: false,
             batch_interval: Duration::ZERO,
             withheld: BTreeSet::new(),
-            versions: BTreeMap::new(),
             random,
             now: Time::ZERO,
             effects: Vec::new(),
@@ -93,17 +90,12 @@ impl Base {
         self.effects.push(effect);
     }
 
-    /// The protocol version of a connection. The handshake is the same in all versions.
-    pub(super) fn version(&self, conn: ConnectionId) -> Version {
-        self.versions.get(&conn).copied().unwrap_or(Version::NEWEST)
-    }
-
     pub(super) fn send(&mut self, conn: ConnectionId, message: &Message) {
         self.send_with(conn, message, Bytes::new());
     }
 
     pub(super) fn send_with(&mut self, conn: ConnectionId, message: &Message, records: Bytes) {
-        let frame = message.in_head(self.version(conn), records);
+        let frame = message.with(records);
         self.push(ClientEffect::Send { conn, frame });
     }
 
@@ -113,7 +105,7 @@ impl Base {
         conn: ConnectionId,
         request: ClientRequest,
     ) -> Result<(), TooLong> {
-        let frame = Message::Client(request).framed(self.version(conn), Bytes::new())?;
+        let frame = Message::Client(request).framed(Bytes::new())?;
         self.push(ClientEffect::Send { conn, frame });
         Ok(())
     }

@@ -117,12 +117,9 @@ impl Links {
     }
 
     /// Sends a request that has no reply to every connected node.
-    pub(super) fn broadcast(&self, base: &Base, request: ClientRequest) -> Vec<ClientEffect> {
+    pub(super) fn broadcast(&self, request: ClientRequest) -> Vec<ClientEffect> {
         let message = Message::Client(request);
-        let send = |conn| ClientEffect::Send {
-            conn,
-            frame: message.in_head(base.version(conn), Bytes::new()),
-        };
+        let send = |conn| ClientEffect::Send { conn, frame: message.frame() };
         self.open().map(send).collect()
     }
 
@@ -301,7 +298,7 @@ impl Links {
 
     /// Handles a connection that the peer or the network closed. Returns whether the connection was still tracked.
     pub(super) fn on_closed(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> bool {
-        let Some(link) = self.remove(base, conn) else { return false };
+        let Some(link) = self.links.remove(&conn) else { return false };
         self.pause_after(base, &link, why);
         true
     }
@@ -315,7 +312,7 @@ impl Links {
         let Some(link) = self.links.get_mut(&conn) else { return Incoming::Nothing };
         link.heard = base.now;
         link.pinged = false;
-        let opened = frame.open(base.version(conn));
+        let opened = frame.open();
         let (message, payload) = match opened {
             Ok(opened) => opened,
             Err(error) => return self.fail(base, conn, error.to_string()),
@@ -441,7 +438,6 @@ impl Links {
             return self.fail(base, conn, text);
         }
         link.state = LinkState::Open(welcome.node);
-        base.versions.insert(conn, welcome.version);
         if is_sought {
             self.home = Some(conn);
         }
@@ -488,7 +484,7 @@ impl Links {
 
     /// Closes a connection to a silent or misbehaving peer, and starts the backoff for its address.
     pub(super) fn fail(&mut self, base: &mut Base, conn: ConnectionId, why: String) -> Incoming {
-        let Some(link) = self.remove(base, conn) else { return Incoming::Nothing };
+        let Some(link) = self.links.remove(&conn) else { return Incoming::Nothing };
         base.push(ClientEffect::Close { conn, reason: why.clone() });
         self.pause_after(base, &link, why);
         Incoming::Lost(None)
@@ -501,13 +497,8 @@ impl Links {
     }
 
     fn close(&mut self, base: &mut Base, conn: ConnectionId, why: &str) {
-        self.remove(base, conn);
+        self.links.remove(&conn);
         base.push(ClientEffect::Close { conn, reason: why.to_owned() });
-    }
-
-    fn remove(&mut self, base: &mut Base, conn: ConnectionId) -> Option<Link> {
-        base.versions.remove(&conn);
-        self.links.remove(&conn)
     }
 
     /// How many connections to an address in a row broke, or could not be made.

@@ -11,9 +11,7 @@ use waltz_protocol::net::ConnectionId;
 use waltz_protocol::record::RecordView;
 use waltz_protocol::search::Search;
 use waltz_protocol::time::Time;
-use waltz_protocol::wire::{
-    ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest, Version,
-};
+use waltz_protocol::wire::{ClientRequest, FetchRefusal, OperatorRefusal, OperatorRequest};
 
 use super::base::Base;
 use super::call::{Answer, CallId, SearchPage, Unanswered};
@@ -165,19 +163,7 @@ impl Requests {
             let Some(conn) = conn else { continue };
             request.sent = Some(conn);
             self.unsent.remove(&number);
-            if matches!(
-                request.what,
-                What::Operate { request: OperatorRequest::TrimWith { .. }, .. }
-            ) && base.version(conn) == Version::PREVIOUS
-            {
-                let reason = "the partition's server runs 0.1.5, which does not check what consumers still need: \
-                              upgrade that node, or trim with the program of 0.1.5".to_owned();
-                self.end(
-                    base,
-                    number,
-                    Err(Unanswered::NotGranted(OperatorRefusal::Refused { reason })),
-                );
-            } else if let Err(error) = base.ask_long(conn, message) {
+            if let Err(error) = base.ask_long(conn, message) {
                 self.end(base, number, Err(Unanswered::TooLong(error)));
             }
         }
@@ -259,8 +245,7 @@ impl Requests {
                 | (NodeQuestion::Recollection, Answer::Recollection(_))
                 | (NodeQuestion::Standing, Answer::Standing(_))
                 | (NodeQuestion::IsConnected(_), Answer::IsConnected(_))
-                // A node with protocol 14 is asked for its standing instead.
-                | (NodeQuestion::JobError(_), Answer::JobError(_) | Answer::Standing(_))
+                | (NodeQuestion::JobError(_), Answer::JobError(_))
         );
         if answers_it {
             self.end(base, number, Ok(answer));

@@ -61,7 +61,7 @@ impl Unreachable {
             if base.now.since(outage.since) > GRACE {
                 probed.push(node);
                 if failures > outage.failures {
-                    let reports = links.broadcast(base, ClientRequest::ReportUnreachable(node));
+                    let reports = links.broadcast(ClientRequest::ReportUnreachable(node));
                     base.effects.extend(reports);
                 }
             }

@@ -140,10 +140,10 @@ impl ControllerConfig {
         Self { further: shards.saturating_sub(1) as usize, ..self }
     }
 
-    /// The same, for a node whose newest protocol version is this one.
+    /// The same, for a new cluster whose protocol version is at most this one.
     #[must_use]
     pub fn with_protocol(self, protocol: Version) -> Self {
-        Self { protocol, ..self }
+        Self { protocol: self.protocol.min(protocol), ..self }
     }
 }
 

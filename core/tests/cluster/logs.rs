@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use waltz_core::cluster::{Log, LogSettings};
 use waltz_core::id::LogId;
-use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply};
+use waltz_core::wire::{ClientRequest, OperatorRefusal, OperatorRequest, ServerReply, Version};
 
 use super::rig::Rig;
 
@@ -96,4 +96,15 @@ fn a_call_that_is_sent_again_succeeds_at_any_node() {
     ask_to_create(&mut rig, 0, 7);
     rig.run(Duration::from_secs(1));
     assert_eq!(answers(&rig, 7), vec![Ok(()); 4]);
+}
+
+#[test]
+fn a_call_that_is_sent_again_succeeds_before_the_upgrade_from_0_2_is_finished() {
+    let mut rig = Rig::with(3, 3, |config| config.newest = Version::RELEASE_0_2);
+    rig.run(Duration::from_secs(10));
+    for index in 0..2 {
+        ask_to_create(&mut rig, index, 7);
+        rig.run(Duration::from_secs(1));
+    }
+    assert_eq!(answers(&rig, 7), [Ok(()), Ok(())]);
 }

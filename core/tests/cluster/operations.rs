@@ -103,7 +103,7 @@ fn lose_and_restore_metadata(planted: Planted) {
     rig.boot(0, 77);
     rig.run(Duration::from_secs(10));
     assert_eq!(rig.inspect(1).cluster, None, "nothing is made in its place");
-    assert_eq!(rig.status(0).protocol, Version::PREVIOUS, "a new disk knows of no upgrade");
+    assert_eq!(rig.status(0).protocol, Version::RELEASE_0_1, "a new disk knows of no upgrade");
     let partitions = known(&inspections(&mut rig, 2));
     let create = OperatorRequest::CreateCluster { partitions: 1, replicas: 1 };
     let in_use = Err(OperatorRefusal::DiskInUse { node: NodeId(2) });

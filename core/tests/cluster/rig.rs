@@ -72,8 +72,8 @@ pub(crate) struct Rig {
     calls: u64,
     /// The newest version of the protocol that the client speaks.
     speaks: Version,
-    /// The version of each of the client's connections.
-    versions: BTreeMap<End, Version>,
+    /// The nodes' ends of the client's connections.
+    dialled: Vec<End>,
     /// What the client's records carry.
     labels: Labels,
 }
@@ -125,7 +125,7 @@ impl Rig {
             archive_reads: Vec::new(),
             calls: 0,
             speaks: Version::NEWEST,
-            versions: BTreeMap::new(),
+            dialled: Vec::new(),
             labels: Labels::default(),
         };
         for index in 0..nodes {
@@ -138,7 +138,7 @@ impl Rig {
     pub(crate) fn boot(&mut self, index: usize, disk: u64) {
         let host = &mut self.hosts[index];
         host.disk = disk;
-        host.config.oldest = Version::PREVIOUS;
+        host.config.oldest = Version::RELEASE_0_1;
         host.bodies.clear();
         host.journal.clear();
         self.restart(index);
@@ -413,8 +413,7 @@ impl Rig {
                 let host = &mut self.hosts[to];
                 match &mut host.delayed {
                     Some(delayed)
-                        if let Ok((Message::FromCoordinator(_), _)) =
-                            frame.clone().open(Version::NEWEST) =>
+                        if let Ok((Message::FromCoordinator(_), _)) = frame.clone().open() =>
                     {
                         delayed.push(Input::Received { conn, frame })
                     }
@@ -423,7 +422,7 @@ impl Rig {
             }
             (End::Client(_), End::Client(_)) => unreachable!("clients don't meet"),
             (End::Client(_), End::Node(index, conn)) => {
-                let (message, payload) = frame.open(self.version(index, conn)).unwrap();
+                let (message, payload) = frame.open().unwrap();
                 match message {
                     Message::Server(reply) => self.heard.push((reply, payload)),
                     Message::Welcome(_) => {}
@@ -440,13 +439,9 @@ impl Rig {
         }
     }
 
-    fn version(&self, index: usize, conn: ConnectionId) -> Version {
-        self.versions[&End::Node(index, conn)]
-    }
-
     /// Closes all connections of the client.
     pub(crate) fn disconnect_client(&mut self) {
-        for end in std::mem::take(&mut self.versions).into_keys() {
+        for end in std::mem::take(&mut self.dialled) {
             if self.ends.remove(&end).is_some() {
                 self.closed(end);
             }
@@ -487,10 +482,13 @@ impl Rig {
         let End::Node(_, conn) = self.accept(index, End::Client(index as u64)) else {
             unreachable!("accepting gives a node's end")
         };
-        let hello =
-            Hello { oldest: Version::PREVIOUS, newest: self.speaks, cluster: Some(CLUSTER), who };
-        self.versions
-            .insert(End::Node(index, conn), self.speaks.min(self.hosts[index].config.newest));
+        let hello = Hello {
+            oldest: Version::RELEASE_0_1,
+            newest: self.speaks,
+            cluster: Some(CLUSTER),
+            who,
+        };
+        self.dialled.push(End::Node(index, conn));
         let frame = Message::Hello(hello).frame();
         self.hosts[index].inputs.push_back(Input::Received { conn, frame });
         conn
@@ -503,7 +501,7 @@ impl Rig {
         request: ClientRequest,
         payload: Bytes,
     ) {
-        self.say(index, conn, Message::Client(request).in_head(self.version(index, conn), payload));
+        self.say(index, conn, Message::Client(request).with(payload));
     }
 
     /// Sends any frame over a connection of the client.

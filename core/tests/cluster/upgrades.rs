@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use waltz_core::id::{Mark, MountId, NodeId, TransactionId};
+use waltz_core::node::CoordinatorAt;
 use waltz_core::planted::{NodeBug, Planted};
-use waltz_core::wire::{OperatorRefusal, OperatorRequest, Refusal, Version};
+use waltz_core::wire::{OperatorRefusal, OperatorRequest, Refusal, UNFINISHED_UPGRADE, Version};
 
 use crate::rig::{Mounted, Rig};
 
@@ -13,9 +14,17 @@ const ONLY_NEWEST: Refusal = Refusal::Version { oldest: Version::NEWEST, newest:
 
 /// A cluster that three nodes of the previous release have created.
 fn previous(planted: Planted) -> Rig {
+    previous_at(Version::PREVIOUS, planted)
+}
+
+/// Three nodes of the previous release, whose cluster has finished its upgrade to this version.
+fn previous_at(finished: Version, planted: Planted) -> Rig {
     let mut rig = Rig::with(3, 3, |config| {
         config.planted = planted;
         config.newest = Version::PREVIOUS;
+        if let CoordinatorAt::Here(bootstrap) = &mut config.coordinator {
+            *bootstrap = bootstrap.with_protocol(finished);
+        }
     });
     rig.expects_refusals = true;
     Mounted::new(&mut rig).grow(&mut rig, 0, 10);
@@ -137,4 +146,66 @@ fn a_restarted_node_refuses_the_previous_release_before_it_has_read_the_metadata
     (0..3).for_each(|index| rig.kill(index));
     rig.restart(1);
     assert!(refuses_previous(&mut rig, 1));
+}
+
+/// Checks the version that each node reports to clients, and has recorded on its disk.
+fn assert_finished(rig: &mut Rig, version: Version) {
+    for index in 0..3 {
+        assert_eq!(rig.status(index).protocol, version);
+        rig.tune(index, |config| assert_eq!(config.oldest, version));
+    }
+}
+
+fn has_advice(rig: &Rig) -> bool {
+    rig.reports.iter().any(|text| text.contains(UNFINISHED_UPGRADE))
+}
+
+#[test]
+fn the_version_of_the_previous_release_stays_until_the_upgrade_is_finished() {
+    let mut rig = upgraded(Planted::NONE);
+    assert_finished(&mut rig, Version::PREVIOUS);
+    assert!(!has_advice(&rig));
+    assert_eq!(finish(&mut rig, 0), Ok(()));
+    assert_finished(&mut rig, Version::NEWEST);
+}
+
+#[test]
+fn a_node_that_joins_an_unfinished_upgrade_from_0_1_5_warns_and_does_not_finish_it() {
+    let mut rig = previous_at(Version::RELEASE_0_1, Planted::NONE);
+    rig.reports.clear();
+    install(&mut rig, 1, Version::NEWEST);
+    assert!(has_advice(&rig));
+    Mounted::after(&mut rig, MountId(2), Mark::at(TransactionId(9))).grow(&mut rig, 10, 10);
+    assert_finished(&mut rig, Version::RELEASE_0_1);
+
+    rig.reports.clear();
+    rig.client_speaks(Version::RELEASE_0_1);
+    rig.dial(1);
+    rig.client_speaks(Version::NEWEST);
+    rig.run(Duration::from_millis(1));
+    assert!(has_advice(&rig) && rig.turned_away.len() == 1);
+
+    // The command of 0.2.0 finishes that upgrade, also through the newer node.
+    let request =
+        OperatorRequest::Upgrade { node: NodeId(2), to: Version::RELEASE_0_2, finish: true };
+    assert_eq!(rig.operate(1, request), Ok(()));
+    assert_finished(&mut rig, Version::RELEASE_0_2);
+}
+
+#[test]
+fn a_stopped_cluster_with_an_unfinished_upgrade_from_0_1_5_keeps_its_log_and_can_finish() {
+    let mut rig = previous_at(Version::RELEASE_0_1, Planted::NONE);
+    (0..3).for_each(|index| rig.kill(index));
+    rig.reports.clear();
+    for index in 0..3 {
+        rig.tune(index, |config| config.newest = Version::NEWEST);
+        rig.restart(index);
+    }
+    rig.run(SETTLED);
+    assert!(has_advice(&rig));
+    assert_eq!(rig.partition().committed, Mark::at(TransactionId(9)));
+    assert_finished(&mut rig, Version::RELEASE_0_1);
+    assert_eq!(finish(&mut rig, 0), Ok(()));
+    assert_finished(&mut rig, Version::NEWEST);
+    Mounted::after(&mut rig, MountId(2), Mark::at(TransactionId(9))).grow(&mut rig, 10, 10);
 }

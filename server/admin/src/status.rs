@@ -58,7 +58,7 @@ pub struct NodeLine {
     pub live: bool,
     /// Whether it reaches the coordinator; `None` when it did not answer.
     pub coordinator: Option<bool>,
-    /// The oldest protocol version that it accepts; `None` when it did not answer.
+    /// The protocol version to which the cluster's upgrade is finished; `None` when it did not answer.
     pub protocol: Option<u16>,
     /// The version of its program; `None` when it did not answer.
     pub release: Option<String>,

@@ -32,7 +32,7 @@ pub enum WorkerCommand {
     Retry(JobArgs),
     /// Finish a job, or all parked jobs, without a result
     Discard(DiscardArgs),
-    /// Give a worker of version 0.1.2 the current format; this stops that version's processes
+    /// Give a worker of version 0.1.2 the current format, as its next process would
     Upgrade(ChangeArgs),
     /// Stop retaining the jobs and timers of a worker that no longer runs
     Remove(ChangeArgs),
@@ -344,14 +344,13 @@ async fn discard_parked(
     Ok(count)
 }
 
-/// Asks for a confirmation, because protocol 14 admits processes of 0.1.2, which the upgrade stops.
+/// Asks for a confirmation, because the upgrade can't be undone.
 async fn upgrade(client: &Client, args: &ChangeArgs, output: &mut Output) -> anyhow::Result<()> {
     let name = &args.worker.name;
     let mut upgraded = false;
     if client.worker_status(name).await?.needs_upgrade {
         complain(format_args!(
-            "the upgrade stops the processes of version 0.1.2 that run worker {name}, including nodes that run it \
-             over HTTP, and can't be undone; unfinished jobs keep their ids"
+            "the upgrade of worker {name} can't be undone; unfinished jobs keep their ids"
         ));
         if !args.yes {
             require_confirmation(&format!("Upgrade worker {name}?"))?;

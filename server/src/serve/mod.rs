@@ -106,7 +106,7 @@ pub fn run(args: ServeArgs) -> anyhow::Result<Exit> {
         TcpListener::bind(address).with_context(|| format!("could not listen on {address}"))?;
     let listen = listener.local_addr().context("could not determine the listen address")?;
     let mut protocol = ProtocolFile::of(&settings.node.data);
-    let oldest = protocol.oldest_accepted()?;
+    let oldest = protocol.finished()?;
     let shards = shards::of(&settings, listen)?;
     let _named = shards[0].named().entered();
     let shares = Shares::claim(&settings, shards.len() as u32);

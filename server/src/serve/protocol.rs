@@ -1,4 +1,4 @@
-//! The file `protocol-version` in a data directory, which has the oldest protocol version that the node accepts.
+//! The file `protocol-version` in a data directory, which has the version to which the cluster's upgrade is finished.
 //!
 //! The file keeps a restarted node from accepting older peers until it has read the cluster metadata. It also prevents a
 //! rollback after an upgrade is finished, because every release since 0.1.2 refuses a version that it does not know.
@@ -28,15 +28,15 @@ impl ProtocolFile {
         Self { data: data.to_owned() }
     }
 
-    /// Returns the oldest version to accept, and changes nothing. A node without a journal may be joining a cluster in
-    /// the middle of its upgrade, so it begins with the previous version whatever the file says.
-    pub(super) fn oldest_accepted(&self) -> anyhow::Result<Version> {
+    /// Returns the version to which the upgrade is known to be finished, and changes nothing. A node without a journal may
+    /// be joining any cluster, so it begins with the lowest version whatever the file says.
+    pub(super) fn finished(&self) -> anyhow::Result<Version> {
         let in_directory = || format!("could not use the data directory {}", self.data.display());
         if !journal::exists(&self.data)? {
-            return Ok(Version::PREVIOUS);
+            return Ok(Version::RELEASE_0_1);
         }
         let recorded = self.read().with_context(in_directory)?;
-        Ok(recorded.unwrap_or(Version::PREVIOUS).max(Version::PREVIOUS))
+        Ok(recorded.unwrap_or(Version::RELEASE_0_1).max(Version::RELEASE_0_1))
     }
 
     fn read(&self) -> anyhow::Result<Option<Version>> {

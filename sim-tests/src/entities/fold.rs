@@ -84,14 +84,13 @@ pub(super) struct Fold {
 }
 
 impl Fold {
-    /// `is_upgraded` says whether the cluster's upgrade was finished from the beginning.
-    pub(super) fn of(log: &[Stored], is_upgraded: bool) -> Self {
+    pub(super) fn of(log: &[Stored]) -> Self {
         let mut fold = Self::default();
         for group in log.split_inclusive(|stored| !stored.record().group_continues()) {
             let end = group[group.len() - 1].record().id().mark();
             let mut commits = Vec::new();
             for record in group.iter().map(Stored::record) {
-                if let Err(problem) = fold.read(&record, is_upgraded, &mut commits) {
+                if let Err(problem) = fold.read(&record, &mut commits) {
                     fold.violations.push(format!("transaction {} {problem}", record.id()));
                 }
             }
@@ -128,12 +127,7 @@ impl Fold {
     }
 
     /// Reads one transaction of a group, and adds what calls have appended in it to their commits.
-    fn read(
-        &mut self,
-        record: &RecordView<'_>,
-        is_upgraded: bool,
-        commits: &mut Vec<Commit>,
-    ) -> Result<(), String> {
+    fn read(&mut self, record: &RecordView<'_>, commits: &mut Vec<Commit>) -> Result<(), String> {
         let id = record.id();
         let mut add = |call, effect| {
             let index = commits.iter().position(|it| it.call == call).unwrap_or_else(|| {
@@ -145,7 +139,7 @@ impl Fold {
         };
         match record.labels().event() {
             Some(kind @ (ACCOUNT | STOCK)) => {
-                if is_upgraded && !self.declared.contains(kind) {
+                if !self.declared.contains(kind) {
                     return Err(format!("changes a {kind} before changes are declared"));
                 }
                 for (header, data) in batch(record)? {

@@ -126,7 +126,6 @@ pub(crate) async fn perform(
     let mut random = world.random();
     let observations = Observations::new(world.clone(), history.clone());
     let (heal, healed) = watch::channel(false);
-    let is_upgraded = !plan.begins_as_previous_release();
     // With the lower record limit, a history that is long enough for snapshots would take too many transactions.
     let padding = SNAPSHOT_BYTES / if plan.record_bytes < LIMITS.record { 8 } else { 1 };
     let run = &Arc::new(Run {
@@ -136,7 +135,7 @@ pub(crate) async fn perform(
         observations: observations.clone(),
         instances: plan.services,
         record_bytes: plan.record_bytes as usize,
-        has_jobs: below(&mut random, 2) == 0 && is_upgraded,
+        has_jobs: below(&mut random, 2) == 0,
         handicap: [Handicap::Slow, Handicap::Distant][below(&mut random, 2)],
         rivals: [1, 4][below(&mut random, 2)],
         storm_end: world.now() + plan.storm,
@@ -168,7 +167,7 @@ pub(crate) async fn perform(
     }
 
     let mut logs = longest_logs(history);
-    let fold = |it| (it, Fold::of(&logs.remove(&it).unwrap_or_default(), is_upgraded));
+    let fold = |it| (it, Fold::of(&logs.remove(&it).unwrap_or_default()));
     let folds: BTreeMap<_, _> = (0..PARTITIONS).map(PartitionId).map(fold).collect();
     let observed = observations.lock();
     let coverage = EntityCoverage {

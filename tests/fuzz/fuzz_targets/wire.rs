@@ -5,14 +5,13 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use libfuzzer_sys::fuzz_target;
 use waltz_core::limits::Limits;
-use waltz_core::wire::{Frame, Message, announced_frame_bytes, split_frame, Version};
+use waltz_core::wire::{Frame, Message, announced_frame_bytes, split_frame};
 
 fuzz_target!(|input: &[u8]| {
     let Some((chunk_bytes, bytes)) = input.split_first() else { return };
     frames(bytes, usize::from(*chunk_bytes).max(1));
     // A frame's checksum keeps the fuzzer from messages; so it also writes heads itself.
     message(bytes);
-    previous_message(bytes);
 });
 
 /// Takes frames off a stream that comes in chunks, as a connection does.
@@ -45,19 +44,10 @@ fn message(head: &[u8]) {
     let Some(split) = split else { panic!("all of it came") };
     assert_eq!(split, frame);
     assert_eq!(Message::decode(&split.head).expect("it is a message"), message);
-    let frame = message.framed(Version::NEWEST, Bytes::new());
+    let frame = message.framed(Bytes::new());
     if let Ok(frame) = frame
         && !matches!(message, Message::Long { .. })
     {
-        assert_eq!(frame.open(Version::NEWEST), Ok((message, Bytes::new())));
-    }
-}
-
-/// No frame makes the translation of the previous protocol version panic.
-fn previous_message(bytes: &[u8]) {
-    let (head, payload) = bytes.split_at(bytes.len() / 2);
-    let frame = Frame { head: Bytes::copy_from_slice(head), payload: Bytes::copy_from_slice(payload) };
-    if let Ok((message, payload)) = frame.open(Version::PREVIOUS) {
-        let _ = message.framed(Version::PREVIOUS, payload);
+        assert_eq!(frame.open(), Ok((message, Bytes::new())));
     }
 }

@@ -197,7 +197,6 @@ impl From<ImportError> for Fault {
             ImportError::Trimmed { start, .. } => Kind::Trimmed(start),
             ImportError::Read(cause) => cause.kind(),
             ImportError::Append(cause) => cause.kind(),
-            ImportError::Workers(cause) => Self::from(cause).kind,
             ImportError::Cluster(cause) => cause.kind(),
             _ => Kind::Refused,
         };

@@ -156,13 +156,13 @@ impl ClientMachine {
     /// Tells the connected nodes which partitions the application does not apply.
     pub fn report_stalls(&self, mut report: StallReport, effects: &mut Vec<ClientEffect>) {
         report.truncate();
-        effects.extend(self.links.broadcast(&self.base, ClientRequest::ReportStalls(report)));
+        effects.extend(self.links.broadcast(ClientRequest::ReportStalls(report)));
     }
 
     /// Tells the connected nodes the error of a failed job.
     pub fn report_job_error(&self, mut report: JobErrorReport, effects: &mut Vec<ClientEffect>) {
         report.truncate();
-        effects.extend(self.links.broadcast(&self.base, ClientRequest::ReportJobError(report)));
+        effects.extend(self.links.broadcast(ClientRequest::ReportJobError(report)));
     }
 
     /// Keeps the plain append with this id, which the driver passes next, from being sent until [`Self::release`]. Later

@@ -2,7 +2,7 @@
 
 use waltz_protocol::id::{MountId, NodeId, PartitionId, TransactionId};
 use waltz_protocol::wire::{
-    FetchRefusal, Message, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply, Version,
+    FetchRefusal, Message, MountRefusal, OperatorRefusal, OperatorRequest, ServerReply,
 };
 
 use super::rig::{ME, OTHER, P, Rig, applied, executed, failed_after, mark, records, seconds};
@@ -69,20 +69,6 @@ fn a_fetch_is_retried_after_not_owner_and_fails_on_other_refusals() {
         ["c2 unanswered: the transaction is not committed"]
     );
     assert_eq!(rig.after(seconds(1))[1..], ["#1 fetch 1: 4"]);
-}
-
-#[test]
-fn a_trim_with_options_is_not_sent_in_protocol_14() {
-    let mut rig = Rig::ready();
-    rig.closed(1);
-    rig.after(seconds(1));
-    rig.welcome_in(Version::PREVIOUS, 2, 1);
-    let request = OperatorRequest::trim_by_force(P, mark(4));
-    let effects = rig.turn([ClientInput::Operate { call: CallId(1), request }]);
-    assert!(
-        matches!(&effects[..], [only] if only.contains("refused: the partition's server runs 0.1.5")),
-        "{effects:?}"
-    );
 }
 
 #[test]

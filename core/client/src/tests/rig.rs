@@ -131,12 +131,8 @@ impl Rig {
 
     /// Opens connection `n`, and completes the handshake as node `node`.
     pub(super) fn welcome(&mut self, n: u64, node: u32) -> Vec<String> {
-        self.welcome_in(Version::NEWEST, n, node)
-    }
-
-    pub(super) fn welcome_in(&mut self, version: Version, n: u64, node: u32) -> Vec<String> {
         self.turn([ClientInput::Opened { conn: conn(n) }]);
-        let welcome = Welcome { version, cluster: CLUSTER, node: NodeId(node) };
+        let welcome = Welcome { version: Version::NEWEST, cluster: CLUSTER, node: NodeId(node) };
         self.received(n, &Message::Welcome(welcome), Bytes::new())
     }
 

@@ -37,7 +37,7 @@ impl Agent {
         receipt: Option<Receipt>,
     ) -> Result<EditId, OperatorRefusal> {
         let is_upgraded =
-            self.mirror.directory.entries.protocol.get(&()) > Some(&Version::PREVIOUS);
+            self.mirror.directory.entries.protocol.get(&()) >= Some(&Version::RELEASE_0_2);
         let id = self.edits.add_of_request(edit, deadline, receipt.filter(|_| is_upgraded))?;
         self.is_stirred = true;
         Ok(id)

@@ -177,10 +177,10 @@ impl Directory {
         self.logs().get(log).is_some_and(Log::is_staging)
     }
 
-    /// The oldest protocol version that the cluster's nodes accept, if a cluster exists.
+    /// The protocol version to which the cluster's upgrade is finished, if a cluster exists.
     pub fn protocol(&self) -> Option<Version> {
         let recorded = self.entries.protocol.get(&()).copied();
-        self.cluster().map(|_| recorded.unwrap_or(Version::PREVIOUS))
+        self.cluster().map(|_| recorded.unwrap_or(Version::RELEASE_0_1))
     }
 
     /// Whether an operator has stopped all appends.

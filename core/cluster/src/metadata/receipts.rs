@@ -10,7 +10,7 @@
 //! ```
 //!
 //! A value without receipts has version 1. Release 0.1.5 can't read version 2, so receipts are stored only once the
-//! cluster's upgrade is finished.
+//! cluster has finished its upgrade from that release.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

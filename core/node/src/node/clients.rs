@@ -235,7 +235,7 @@ impl Body {
 
     fn status(&self, scope: Scope) -> NodeStatus {
         NodeStatus {
-            protocol: self.links.oldest(),
+            protocol: self.links.finished(),
             node: self.config.node,
             cluster: self.agent.directory().view(scope),
             partitions: self.partitions.values().map(|server| self.partition(server)).collect(),

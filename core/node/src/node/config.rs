@@ -85,7 +85,8 @@ pub struct NodeConfig {
     /// The bytes of records that a disk is to keep of all partitions together. They get equal shares, by which
     /// those are trimmed whose logs name no size.
     pub kept_bytes: Option<u64>,
-    /// The oldest protocol version to accept, as the data directory has recorded it. The cluster metadata may raise it.
+    /// The protocol version to which the cluster's upgrade is finished, as the data directory has recorded it. The node
+    /// accepts no older one. The cluster metadata may raise it.
     pub oldest: Version,
     /// The newest protocol version to speak. Only simulations lower it, to stand in for the previous release.
     pub newest: Version,
@@ -130,7 +131,7 @@ impl NodeConfig {
             heal_after: Some(HEAL_AFTER),
             archives: false,
             kept_bytes: None,
-            oldest: Version::PREVIOUS,
+            oldest: Version::RELEASE_0_1,
             newest: Version::NEWEST,
             links: LinkConfig::default(),
             access: AccessConfig::default(),

@@ -4,8 +4,6 @@
 //! that both send requests therefore have two independent connections. A broken outbound connection is redialled after
 //! a jittered backoff. Idle connections are pinged and silent ones are closed, which detects a network partition even
 //! without a socket error.
-//!
-//! Each connection encodes messages in its negotiated protocol version.
 
 mod access;
 mod clocks;
@@ -173,7 +171,7 @@ impl Link {
         if is_client && !self.rights.may(Role::Admin) && frame.is_long() {
             return Err(MessageError::NotAdmin { bytes: frame.payload.len() });
         }
-        frame.open(self.version)
+        frame.open()
     }
 }
 
@@ -206,8 +204,8 @@ pub(super) struct Links {
     cluster: ClusterKey,
     /// The newest version that it speaks; at most the newest of the program.
     newest: Version,
-    /// The oldest version that it accepts.
-    oldest: Version,
+    /// The version to which the cluster's upgrade is known to be finished. The node accepts no older one.
+    finished: Version,
     config: LinkConfig,
     times: WatchTimes,
     access: AccessConfig,
@@ -244,16 +242,16 @@ impl Links {
         config: LinkConfig,
         access: AccessConfig,
     ) -> Self {
-        let (oldest, newest) = versions.into_inner();
+        let (finished, newest) = versions.into_inner();
         assert!(
-            oldest.is_spoken() && newest.is_spoken(),
+            finished <= newest && newest.is_spoken(),
             "a node accepts only versions that it speaks"
         );
         Self {
             node,
             cluster,
             newest,
-            oldest,
+            finished,
             config,
             times: WatchTimes::of(&config),
             access,
@@ -338,7 +336,7 @@ impl Links {
             _ => None,
         };
         let message = named.as_ref().unwrap_or(message);
-        let frame = message.framed(link.version, payload).unwrap_or_else(|error| {
+        let frame = message.framed(payload).unwrap_or_else(|error| {
             // Whoever is told this closes the connection.
             cx.report(Level::Error, None, format!("can't send a message to a peer: {error}"));
             Message::Refused(Refusal::Protocol).frame()
@@ -376,7 +374,7 @@ impl Links {
         }
         *link = Link { rights, ..Link::strange(State::Greeting(peer), cx.now) };
         let hello = Message::Hello(Hello {
-            oldest: self.oldest,
+            oldest: self.oldest(),
             newest: self.newest,
             cluster: Some(self.cluster),
             who: Who::Node(self.node),

@@ -52,7 +52,7 @@ impl Returned {
         if replica.and_then(|replica| replica.promise()) > Some(message.session) {
             return;
         }
-        // An empty replica stays tracked, because a server of protocol 14 may send no goal.
+        // An empty replica stays tracked, because a server that does not know its committed mark yet sends no goal.
         let has_received_all =
             storage.has_caught_up(partition) && replica.is_some_and(|one| one.last() != Mark::NONE);
         if self.knows_cluster && has_received_all && progress.is_done(storage, partition) {

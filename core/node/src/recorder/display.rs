@@ -9,7 +9,7 @@ use waltz_io::{
 };
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::{Level, Report};
-use waltz_protocol::wire::{Frame, FromReplica, Message, ToReplica, Version};
+use waltz_protocol::wire::{Frame, FromReplica, Message, ToReplica};
 
 /// An input in words.
 pub fn input_text(input: &Input) -> String {
@@ -159,7 +159,7 @@ fn report_text(report: &Report) -> String {
 
 /// A frame's message, and how many bytes come along.
 fn frame_text(frame: &Frame) -> String {
-    let opened = frame.clone().open(Version::NEWEST);
+    let opened = frame.clone().open();
     let text = match opened.map(|(message, _)| message) {
         Ok(
             Message::ToReplica(ToReplica { partition, session, request, .. })

@@ -249,8 +249,7 @@ fn tokens_are_not_recorded_and_the_node_behaves_as_without_a_recorder() {
         for (number, messages) in (0..).zip(connections) {
             let conn = ConnectionId::accepted(number);
             inputs.push(Input::Opened { conn, identity: None, from: None });
-            let frames =
-                messages.iter().map(|message| message.framed(newest, Default::default()).unwrap());
+            let frames = messages.iter().map(|message| message.framed(Default::default()).unwrap());
             inputs.extend(frames.map(|frame| Input::Received { conn, frame }));
         }
         let mut unrecorded = host.node.clone();

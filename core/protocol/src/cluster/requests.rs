@@ -201,7 +201,7 @@ pub enum OperatorRequest {
         /// The write.
         change: crate::cluster::kafka::GroupChange,
     },
-    /// As [`Self::Trim`], with options. Protocol 14 lacks this request.
+    /// As [`Self::Trim`], with options.
     TrimWith {
         /// The partition.
         partition: PartitionId,

@@ -28,8 +28,5 @@ fn the_longest_search_needs_no_role() {
     let partition = PartitionId(u32::MAX);
     let search = Search::new(query);
     let message = Message::Client(ClientRequest::Search { partition, call: u64::MAX, search });
-    assert!(
-        message.framed(crate::version::Version::NEWEST, Bytes::new()).unwrap().payload.is_empty(),
-        "it is no long message"
-    );
+    assert!(message.framed(Bytes::new()).unwrap().payload.is_empty(), "it is no long message");
 }

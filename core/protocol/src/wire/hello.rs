@@ -22,7 +22,7 @@ use thiserror::Error;
 
 use crate::access::AccessRefusal;
 use crate::id::{ClientId, ClusterKey, NodeId};
-use crate::version::Version;
+use crate::version::{UNFINISHED_UPGRADE, Version};
 
 /// Opens a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,10 +61,7 @@ pub struct Welcome {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Refusal {
     /// The two share no protocol version.
-    #[error(
-        "no common protocol version: the node accepts {oldest} to {newest}; install the newer release on the older \
-         side, as docs/upgrading.md describes"
-    )]
+    #[error("no common protocol version: the node accepts {oldest} to {newest}; {}", advice(*.newest))]
     Version {
         /// The oldest version the refusing side speaks.
         oldest: Version,
@@ -94,6 +91,14 @@ impl Refusal {
     /// Whether the refusal is temporary, so that a retry may succeed.
     pub fn passes(&self) -> bool {
         matches!(self, Self::Full { .. })
+    }
+}
+
+/// What to do about a node that speaks no common version, and none after `newest`.
+fn advice(newest: Version) -> &'static str {
+    match newest < Version::PREVIOUS {
+        true => UNFINISHED_UPGRADE,
+        false => "install the newer release on the older side, as docs/upgrading.md describes",
     }
 }
 

@@ -14,7 +14,7 @@
 //! Coordinator messages and admin requests are defined in `coordinator` and `cluster`; this module only carries them.
 //!
 //! The encoding numbers the variants of an enum in their order, so changing that order needs a new protocol version.
-//! `previous` translates messages for peers of the previous release. All other code sees only current messages.
+//! Versions 15 and 16 encode all messages alike.
 
 mod client;
 mod frame;
@@ -23,7 +23,6 @@ mod hello;
 mod inspection;
 pub mod job_errors;
 mod preface;
-mod previous;
 mod refusals;
 mod replica;
 mod rights;
@@ -42,7 +41,6 @@ pub use inspection::{NodeInfo, NodeInspection, NodeRegistration, ReplicaInspecti
 pub use preface::{PREFACE_BYTES, may_be_preface, preface, shard_of};
 pub use refusals::{AppendRefusal, FetchRefusal, MountRefusal, OverLimit, ReadOnly};
 pub use replica::{FromReplica, MAX_RANGES, ReplicaAnswer, ReplicaRequest, ToReplica};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 pub use status::{
     ConsumerLag, ConsumerStatus, Lineages, NodeStatus, NodeTrend, PartitionStatus, ReplicaStage,
@@ -63,7 +61,7 @@ use crate::id::{Mark, NodeId};
 use crate::limits::Limits;
 use crate::net::Address;
 use crate::time::WallTime;
-pub use crate::version::Version;
+pub use crate::version::{UNFINISHED_UPGRADE, Version};
 
 /// The head of every frame.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,13 +174,13 @@ pub struct TooLong {
 const HEAD_BYTES: usize = 4 << 10;
 
 impl Message {
-    /// Encodes the message for a connection of this version. A long message without a payload is sent as one.
+    /// Encodes the message. A long message without a payload is sent as one.
     ///
     /// # Errors
     /// When the message exceeds the frame limits.
-    pub fn framed(&self, version: Version, payload: Bytes) -> Result<Frame, TooLong> {
+    pub fn framed(&self, payload: Bytes) -> Result<Frame, TooLong> {
         let Limits { frame_head, frame_payload, .. } = Limits::default();
-        let frame = self.in_head(version, payload);
+        let frame = self.with(payload);
         let bytes = frame.head.len();
         let is_long = bytes > HEAD_BYTES && frame.payload.is_empty();
         let limit = if is_long { frame_payload } else { frame_head };
@@ -196,29 +194,27 @@ impl Message {
     }
 
     /// Like [`Self::framed`], for a message that is known to fit a frame's head.
-    pub fn in_head(&self, version: Version, payload: Bytes) -> Frame {
-        match version {
-            Version::PREVIOUS => previous::encode(self, payload),
-            _ => self.with(payload),
-        }
-    }
-
-    /// The message as a frame of the newest version, with a payload.
     pub fn with(&self, payload: Bytes) -> Frame {
         Frame { head: encoding::encoded(self).into(), payload }
     }
 
-    /// The message as a frame of the newest version, without a payload.
+    /// Like [`Self::with`], without a payload.
     pub fn frame(&self) -> Frame {
         self.with(Bytes::new())
     }
 
-    /// Decodes the head of a frame of the newest version.
+    /// Decodes the head of a frame.
     ///
     /// # Errors
     /// When the bytes are no message, or more than one.
     pub fn decode(head: &[u8]) -> Result<Self, MessageError> {
-        decode_all(head)
+        let error = |error: String| MessageError::Malformed { bytes: head.len(), error };
+        let (message, rest) =
+            postcard::take_from_bytes(head).map_err(|reason| error(reason.to_string()))?;
+        if !rest.is_empty() {
+            return Err(error(format!("{} bytes are left over", rest.len())));
+        }
+        Ok(message)
     }
 }
 
@@ -228,36 +224,22 @@ impl Frame {
         !self.payload.is_empty() && matches!(Message::decode(&self.head), Ok(Message::Long { .. }))
     }
 
-    /// Decodes a frame that has arrived on a connection of this version. Returns the message and its records.
+    /// Decodes the frame. Returns the message and its records.
     ///
     /// # Errors
-    /// When the frame is damaged, or has no message of that version.
-    pub fn open(self, version: Version) -> Result<(Message, Bytes), MessageError> {
-        let decode = |head: &[u8], payload| match version {
-            Version::PREVIOUS => previous::decode(head, payload),
-            _ => Ok((Message::decode(head)?, payload)),
-        };
-        match decode(&self.head, self.payload)? {
+    /// When the frame is damaged, or has no message.
+    pub fn open(self) -> Result<(Message, Bytes), MessageError> {
+        match (Message::decode(&self.head)?, self.payload) {
             (Message::Long { checksum: found }, message) => {
                 let computed = crc32c(&message);
                 if found != computed {
                     return Err(MessageError::Damaged { bytes: message.len(), found, computed });
                 }
-                decode(&message, Bytes::new())
+                Ok((Message::decode(&message)?, Bytes::new()))
             }
             opened => Ok(opened),
         }
     }
-}
-
-fn decode_all<T: DeserializeOwned>(head: &[u8]) -> Result<T, MessageError> {
-    let error = |error: String| MessageError::Malformed { bytes: head.len(), error };
-    let (value, rest) =
-        postcard::take_from_bytes(head).map_err(|reason| error(reason.to_string()))?;
-    if !rest.is_empty() {
-        return Err(error(format!("{} bytes are left over", rest.len())));
-    }
-    Ok(value)
 }
 
 #[cfg(test)]
@@ -277,22 +259,20 @@ mod tests {
 
     #[test]
     fn a_long_message_travels_as_a_payload() {
-        for version in [Version::PREVIOUS, Version::NEWEST] {
-            assert!(long(9 << 20).framed(version, Bytes::new()).is_err(), "it fits no frame");
-            let frame = long(2 << 20).framed(version, Bytes::new()).expect("it is a payload");
-            assert!(frame.is_long());
-            assert_eq!(frame.clone().open(version), Ok((long(2 << 20), Bytes::new())));
-            let short = Frame { payload: frame.payload.slice(1..), ..frame };
-            assert!(matches!(short.open(version), Err(MessageError::Damaged { .. })));
-        }
+        assert!(long(9 << 20).framed(Bytes::new()).is_err(), "it fits no frame");
+        let frame = long(2 << 20).framed(Bytes::new()).expect("it is a payload");
+        assert!(frame.is_long());
+        assert_eq!(frame.clone().open(), Ok((long(2 << 20), Bytes::new())));
+        let short = Frame { payload: frame.payload.slice(1..), ..frame };
+        assert!(matches!(short.open(), Err(MessageError::Damaged { .. })));
     }
 
     #[test]
     fn a_short_message_is_a_head() {
         let message = long(100);
         let payload = Bytes::from_static(b"records");
-        let frame = message.framed(Version::NEWEST, payload.clone()).expect("it is short");
+        let frame = message.framed(payload.clone()).expect("it is short");
         assert_eq!(frame, message.with(payload.clone()));
-        assert_eq!(frame.open(Version::NEWEST), Ok((message, payload)));
+        assert_eq!(frame.open(), Ok((message, payload)));
     }
 }

@@ -74,7 +74,7 @@ pub enum AppendRefusal {
     /// The append names an outdated mount or session.
     #[error("the mount or session is not the current one")]
     Stale,
-    /// A permanent refusal of a server of protocol 14 that has no variant of its own.
+    /// A permanent refusal in words. No server sends it, but the encoding of the later variants depends on its position.
     #[error("{0}")]
     Other(String),
     /// Too many appends are in flight, or the log has reached its rate limit. Retry later.

@@ -24,7 +24,7 @@ pub struct NodeStatus {
     pub partitions: Vec<PartitionStatus>,
     /// Whether it reaches the coordinator now.
     pub coordinator: bool,
-    /// The oldest protocol version that it accepts. That is the newest one once the cluster's upgrade is finished.
+    /// The protocol version to which it knows the cluster's upgrade to be finished. It accepts no older one.
     pub protocol: Version,
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serializer};
 
-use super::{ClientRequest, Frame, Message, Version};
+use super::{ClientRequest, Frame, Message};
 use crate::access::TokenHash;
 use crate::codec::crc::crc32c;
 use crate::text::secret::Secret;
@@ -22,7 +22,7 @@ impl Frame {
     /// the token that was removed.
     pub fn without_token(&self) -> Option<(Self, TokenHash)> {
         let (Message::Client(ClientRequest::Authenticate { token }), _) =
-            self.clone().open(Version::NEWEST).ok()?
+            self.clone().open().ok()?
         else {
             return None;
         };
@@ -58,11 +58,11 @@ mod tests {
     #[test]
     fn the_token_is_removed_from_short_and_long_frames() {
         for (token, is_long) in [("sesame".to_owned(), false), ("sesame".repeat(1000), true)] {
-            let sent = authenticate(&token).framed(Version::NEWEST, Bytes::new()).expect("it fits");
+            let sent = authenticate(&token).framed(Bytes::new()).expect("it fits");
             let (frame, hash) = sent.without_token().expect("it has a token");
             assert_eq!(hash, TokenHash::of(&token));
             assert_eq!(frame.is_long(), is_long);
-            assert_eq!(frame.open(Version::NEWEST), Ok((authenticate(""), Bytes::new())));
+            assert_eq!(frame.open(), Ok((authenticate(""), Bytes::new())));
         }
         assert_eq!(Message::Ping.frame().without_token(), None);
     }

@@ -140,8 +140,8 @@ impl Storage {
     }
 
     /// Prepares an emptied replica for a session that opens it or has it adopt a log. Returns false if the session
-    /// neither adds the replica again nor knows a newer set. Protocol 14 admits servers of 0.1.2, which
-    /// would count its vote in any set.
+    /// neither adds the replica again nor knows a newer set. The replica has lost its records, so it
+    /// must not vote in a set from before it was emptied.
     pub(super) fn readmit(
         &mut self,
         cx: &mut Context<'_>,

@@ -16,7 +16,8 @@
 //! the byte 1.
 //!
 //! Format 3 begins at [`Step::ExactKeys`], or at the creation of a worker with a key. Release 0.1.5 can't read it, so it
-//! begins only once the cluster's upgrade is finished. The byte is 3 on that step's record and on all later checkpoints.
+//! begins only once the cluster has finished its upgrade from that release. The byte is 3 on that step's record and on all
+//! later checkpoints.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -117,12 +118,8 @@ pub const BACKLOG_CONSUMER: &str = "worker.";
 pub struct MemberId(pub u64);
 
 impl MemberId {
-    /// The top 16 bits of every id. Only protocol 14 needs them: a process of 0.1.5 treats a [roster](super::roster) as
-    /// quiet only while all ids have this prefix, and would otherwise evict idle members that don't answer a join.
-    const QUIET_PREFIX: u64 = 0x7a3d;
-
     pub fn random(random: &mut Random) -> Self {
-        Self(Self::QUIET_PREFIX << 48 | random.bits() >> 16)
+        Self(random.bits())
     }
 
     /// The fencing lock. An eviction changes it, and all records of the member are conditional on it.

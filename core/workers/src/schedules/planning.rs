@@ -167,7 +167,7 @@ impl Planner<'_> {
             self.align(&mut plan, self.started)?;
         } else if !is_function {
             // Recorded deadlines are not checked again, or processes with different time zone data would take turns.
-            // A timer that 0.1.3 wrote ignores the definition, and protocol 14 still admits processes of that release.
+            // A timer without a state, which 0.1.3 or an application wrote, may ignore the definition.
             let is_unchecked = !stored.is_recorded || occasion.is_starting;
             if is_unchecked && !self.planted.has(WorkerBug::TrustOldScheduler) {
                 self.align(&mut plan, self.started)?;

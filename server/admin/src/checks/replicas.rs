@@ -2,7 +2,7 @@
 
 use waltz_client::operator::{PartitionStatus, ReplicaStatus};
 use waltz_client::tools::survey::Survey;
-use waltz_core::wire::{ReplicaStage, Version};
+use waltz_core::wire::{ReplicaStage, UNFINISHED_UPGRADE, Version};
 
 use super::Check;
 
@@ -101,11 +101,13 @@ pub(super) fn lag(survey: &Survey, most: u64) -> Check {
 pub(super) fn versions(survey: &Survey) -> Check {
     let mut check = Check::new("one protocol version");
     let oldest = survey.statuses().map(|status| status.protocol).min();
-    if let Some(version) = oldest.filter(|version| *version < Version::NEWEST) {
-        check.warn(format!(
+    match oldest {
+        Some(version) if version < Version::PREVIOUS => check.warn(UNFINISHED_UPGRADE.to_owned()),
+        Some(version) if version < Version::NEWEST => check.warn(format!(
             "the cluster accepts version {version}: once all nodes and clients run this release, run \
              `waltz admin cluster upgrade`"
-        ));
+        )),
+        _ => {}
     }
     check
 }

@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use futures_util::future::{Either, select};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use waltz_client::errors::FeedError;
@@ -82,21 +82,6 @@ impl Source<'_> {
     /// # Errors
     /// When the partition can't be read in time.
     pub async fn first_readable(&self, after: Mark) -> anyhow::Result<Mark> {
-        let Some(gap_end) = self.trimmed(after).await? else { return Ok(after) };
-        // A server of 0.1.2 speaks protocol 14 too, but reports the log's start instead of the gap's end. The backup
-        // would then leave out transactions that the archive has.
-        if let Some(last) = gap_end.id().filter(|last| *last > after.next()) {
-            ensure!(
-                self.trimmed(Mark::before(last)).await?.is_some(),
-                "the partition's server reported transaction {last} as trimmed, but has it; try again, and \
-                 upgrade that node if it runs 0.1.2"
-            );
-        }
-        Ok(gap_end)
-    }
-
-    /// Where the gap ends, if the transaction after a mark is trimmed and in no archive that the nodes read.
-    async fn trimmed(&self, after: Mark) -> anyhow::Result<Option<Mark>> {
         let mut feed = self.client.feed_with(self.partition, after, FeedOptions::new().until_now());
         let Some(batch) = self.client.clock().timeout(self.timeout, feed.next_batch()).await else {
             bail!(
@@ -107,8 +92,8 @@ impl Source<'_> {
             )
         };
         match batch.transpose() {
-            Err(FeedError::Trimmed { start, .. }) => Ok(Some(start)),
-            batch => batch.map(|_| None).context("could not read the log"),
+            Err(FeedError::Trimmed { start, .. }) => Ok(start),
+            batch => batch.map(|_| after).context("could not read the log"),
         }
     }
 }

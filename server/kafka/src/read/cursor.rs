@@ -185,14 +185,14 @@ impl ReadAhead {
         };
         let read = async {
             loop {
-                let runs = self.next_runs(&client).await?;
+                let runs = self.next_runs().await?;
                 self.encode(&runs).await;
             }
         };
         tokio::select! { biased; stop = read => stop, never = refresh_end => never }
     }
 
-    async fn next_runs(&mut self, client: &Client) -> Result<Vec<Run>, Stop> {
+    async fn next_runs(&mut self) -> Result<Vec<Run>, Stop> {
         let runs = self.feed.feed.next_runs().await.unwrap_or(Err(FeedError::Closed));
         // A feed follows a fork by itself, but the new log's records must not get the old log's epoch.
         if self.feed.feed.log() != Some(self.log) {
@@ -203,12 +203,7 @@ impl ReadAhead {
                 self.mark = runs.last().map_or(self.mark, Run::last);
                 Ok(runs)
             }
-            // A server of 0.1.2 speaks protocol 14 too, but its error does not name the end of the gap. `skip_trimmed`
-            // fails in that case, so that the consumer does not pass over records that the archive has.
-            Err(FeedError::Trimmed { partition, .. }) => {
-                let end = client.skip_trimmed(partition, self.mark).await;
-                Err(end.map_or_else(|error| Stop::Failed(unavailable(error)), Stop::Trimmed))
-            }
+            Err(FeedError::Trimmed { start, .. }) => Err(Stop::Trimmed(start)),
             Err(FeedError::AheadOfLog { .. }) => Err(Stop::Failed(ErrorCode::OffsetOutOfRange)),
             Err(other) => Err(Stop::Failed(unavailable(other))),
         }

@@ -7,7 +7,7 @@ use waltz_core::journal::EntryHead;
 use waltz_core::record::RecordView;
 use waltz_core::wire::{
     ClientRequest, Frame, FromCoordinator, FromReplica, Message, ServerReply, ToCoordinator,
-    ToReplica, Version, Who,
+    ToReplica, Who,
 };
 
 use crate::about::{self, About};
@@ -19,7 +19,7 @@ const MOST_RECORDS: usize = 4;
 
 /// A frame in words, its kind, and what it is about.
 pub fn frame(frame: &Frame) -> (String, Kind, About) {
-    let Ok((message, payload)) = frame.clone().open(Version::NEWEST) else {
+    let Ok((message, payload)) = frame.clone().open() else {
         let bytes = frame.head.len() + frame.payload.len();
         return (format!("a frame of {bytes} bytes"), Kind::Message, About::default());
     };

@@ -140,7 +140,7 @@ pub(super) async fn check(client: &Client, choice: u64) -> anyhow::Result<()> {
     match choice % 3 {
         0 => check_rollback(client).await?,
         1 => check_pause(client).await?,
-        _ => check_old_process(client).await?,
+        _ => check_old_timer(client).await?,
     }
     let steady = runs(client, STEADY).await?;
     ensure!(
@@ -202,8 +202,8 @@ async fn check_restart(client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Protocol 14 admits a process of 0.1.3. Its run sets a deadline that is far too late, which must be corrected.
-async fn check_old_process(client: &Client) -> anyhow::Result<()> {
+/// The log has a run as 0.1.3 wrote it. Its timer has a deadline that is far too late, which must be corrected.
+async fn check_old_timer(client: &Client) -> anyhow::Result<()> {
     client.change_schedule(CHANGING, None, ScheduleAction::Pause).await?;
     let due = micros(following(*runs(client, CHANGING).await?.last().context("no run")?, NEW_STEP));
     sleep(6 * PAUSE).await;

@@ -216,7 +216,7 @@ fn a_new_cluster_tells_older_and_newer_clients_which_version_it_speaks() {
     let node = Node::start(data.path(), &[]);
     assert!(node.run(["feed", "--partition=0"]).status.success());
     let refused = Refusal::Version { oldest: Version::NEWEST, newest: Version::NEWEST };
-    for versions in [(5, 14), (900, 900)] {
+    for versions in [(5, 14), (14, 15), (900, 900)] {
         assert_eq!(greeted(&node, versions), Message::Refused(refused));
     }
 }

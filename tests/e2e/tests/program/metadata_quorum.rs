@@ -178,7 +178,7 @@ impl Link {
 
     async fn send(&mut self, message: &Message) -> std::io::Result<()> {
         let mut bytes = BytesMut::new();
-        message.framed(Version::NEWEST, Bytes::new()).expect("it is short").encode(&mut bytes);
+        message.framed(Bytes::new()).expect("it is short").encode(&mut bytes);
         self.stream.write_all(&bytes).await
     }
 
@@ -186,7 +186,7 @@ impl Link {
     async fn answer(&mut self) -> std::io::Result<FromCoordinator> {
         loop {
             while let Some(frame) = split_frame(&mut self.buffer, &Limits::WIDEST).unwrap() {
-                match frame.open(Version::NEWEST).unwrap().0 {
+                match frame.open().unwrap().0 {
                     Message::FromCoordinator(answer) => return Ok(answer),
                     Message::Ping => self.send(&Message::Pong).await?,
                     _ => {}

@@ -171,7 +171,7 @@ fn a_finished_upgrade_stays_finished() {
     upgrade::unpack("e7d34bb", &site);
     disk.sync();
     for (version, finishes) in
-        [(Version::PREVIOUS, false), (Version::PREVIOUS, true), (Version::NEWEST, false)]
+        [(Version::RELEASE_0_1, false), (Version::RELEASE_0_1, true), (Version::NEWEST, false)]
     {
         let nodes = upgrade::start(&site, &[]);
         upgrade::until_all_speak(&nodes[0], version);

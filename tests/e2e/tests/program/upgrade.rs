@@ -9,7 +9,7 @@ use super::archive_follow::{append, wait_until};
 use super::bad_input::greeted;
 use super::first_release::{data, sample};
 use super::restore::{Site, done};
-use super::support::{Node, assert_fails, json_lines, waltz};
+use super::support::{Node, assert_fails, json_lines, stdout, waltz};
 
 pub(crate) const UPGRADE: [&str; 5] = ["admin", "cluster", "upgrade", "--yes", "--timeout=60s"];
 
@@ -50,9 +50,9 @@ pub(crate) fn count(node: &Node, log: &str) -> usize {
         .len()
 }
 
-/// What a node answers to the hello of a client of 0.1.5.
+/// What a node answers to the hello of a client of 0.2.0.
 fn welcome(node: &Node) -> Result<Version, Refusal> {
-    match greeted(node, (5, 14)) {
+    match greeted(node, (14, 15)) {
         Message::Welcome(welcome) => Ok(welcome.version),
         Message::Refused(refusal) => Err(refusal),
         other => panic!("{other:?}"),
@@ -60,20 +60,22 @@ fn welcome(node: &Node) -> Result<Version, Refusal> {
 }
 
 #[test]
-fn nodes_accept_the_previous_release_until_the_command() {
+fn a_stopped_cluster_of_an_older_release_opens_and_keeps_its_version_until_the_command() {
     let refused = Err(Refusal::Version { oldest: Version::NEWEST, newest: Version::NEWEST });
     for (release, log) in [("cluster", "default"), ("e7d34bb", "orders"), ("6456851f", "orders")] {
         let site = site_of(release);
         let recorded = |node| fs::read_to_string(site.path(node).join("protocol-version")).unwrap();
-        until_all_speak(&start(&site, &[])[0], Version::PREVIOUS);
+        until_all_speak(&start(&site, &[])[0], Version::RELEASE_0_1);
         let nodes = start(&site, &[]);
-        until_all_speak(&nodes[0], Version::PREVIOUS);
+        until_all_speak(&nodes[0], Version::RELEASE_0_1);
         assert_eq!(count(&nodes[0], log), 20);
         assert_eq!(recorded("node-2"), "14\n");
+        let verified = nodes[0].run(["admin", "cluster", "verify"]);
+        assert!(stdout(&verified).contains("has not finished its upgrade from 0.1.5"));
 
         done(nodes[0].run(UPGRADE));
         assert!(nodes.iter().all(|node| welcome(node) == refused));
-        assert_eq!(["node-1", "node-2", "node-3"].map(recorded), ["15\n"; 3]);
+        assert_eq!(["node-1", "node-2", "node-3"].map(recorded), ["16\n"; 3]);
         let append = ["append", "--log", log, "--partition=0", "--event=new", "--data=today"];
         done(nodes[0].run(append));
         drop(nodes);
@@ -90,7 +92,7 @@ fn nodes_accept_the_previous_release_until_the_command() {
 fn the_command_changes_nothing_while_a_node_is_away() {
     let site = site_of("e7d34bb");
     let [first, _second, third] = start(&site, &[]);
-    until_all_speak(&first, Version::PREVIOUS);
+    until_all_speak(&first, Version::RELEASE_0_1);
     drop(third);
     let upgrade = ["admin", "cluster", "upgrade", "--yes", "--timeout=2s"];
     assert_fails(&first.run(upgrade), 1, "nothing was changed");
@@ -103,7 +105,7 @@ fn a_data_directory_of_a_newer_release_is_refused() {
     let data = site.path("node-1");
     let serve = ["serve", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()];
     for (text, cause) in
-        [("\u{feff}16\r\n", "start the node with that release"), ("", "is damaged")]
+        [("\u{feff}17\r\n", "start the node with that release"), ("", "is damaged")]
     {
         fs::write(data.join("protocol-version"), text).unwrap();
         assert_fails(&waltz(serve), 1, cause);
@@ -131,7 +133,7 @@ fn the_archive_and_the_backup_of_0_1_1_restore_and_the_archive_continues() {
             .unwrap(),
     );
     let nodes = start(&site, &["--archive", &archive, "--archive-keep=all", "--archive-lag=200ms"]);
-    until_all_speak(&nodes[0], Version::PREVIOUS);
+    until_all_speak(&nodes[0], Version::RELEASE_0_1);
     append(&nodes[0], 0, 1);
     site.until_whole("old", 22);
     let has_batches = || fs::exists(format!("{archive}/batches")).unwrap();

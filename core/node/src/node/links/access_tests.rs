@@ -71,7 +71,7 @@ fn a_client_without_a_role_is_let_in_only_if_it_can_present_a_token() {
 fn of_clients_only_operators_say_anything_long() {
     let loads = (0..9000).map(|one| (PartitionId(one), 7)).collect();
     let request = ClientRequest::Operate { call: 1, request: OperatorRequest::SetLoads { loads } };
-    let frame = Message::Client(request).framed(Version::NEWEST, Bytes::new()).expect("it fits");
+    let frame = Message::Client(request).framed(Bytes::new()).expect("it fits");
     for (is_admin, heard) in [(true, 1), (false, 0)] {
         let (mut rig, _) = greeted(Some("reader"), Who::Client(ClientId(5)), Version::NEWEST);
         rig.step(|links, cx, events| {

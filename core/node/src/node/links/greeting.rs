@@ -4,7 +4,9 @@
 use waltz_io::{Context, Effect};
 use waltz_protocol::net::ConnectionId;
 use waltz_protocol::report::Level;
-use waltz_protocol::wire::{Hello, Message, Refusal, Welcome, Who, agree};
+use waltz_protocol::wire::{
+    Hello, Message, Refusal, UNFINISHED_UPGRADE, Version, Welcome, Who, agree,
+};
 
 use super::{Link, LinkEvent, Links, Peer, State};
 
@@ -18,7 +20,7 @@ impl Links {
     ) {
         let foreign = hello.cluster.is_some_and(|cluster| cluster != self.cluster);
         let foreign = foreign.then_some(Refusal::Cluster(self.cluster));
-        let version = foreign.map_or_else(|| agree(&hello, self.oldest..=self.newest), Err);
+        let version = foreign.map_or_else(|| agree(&hello, self.oldest()..=self.newest), Err);
         let version = version.and_then(|version| self.has_place(hello.who).map(|()| version));
         match version {
             Ok(version) => {
@@ -47,9 +49,13 @@ impl Links {
                     cx.report(Level::Warning, None, text);
                 }
                 if let Refusal::Version { .. } = refusal {
-                    let text = match hello.who {
-                        Who::Node(node) => format!("turned {node} away: {refusal}"),
-                        Who::Client(_) => format!("turned a client away: {refusal}"),
+                    let peer = match hello.who {
+                        Who::Node(node) => node.to_string(),
+                        Who::Client(_) => "a client".to_owned(),
+                    };
+                    let text = match hello.newest.max(self.finished) < Version::PREVIOUS {
+                        true => format!("turned {peer} away: {UNFINISHED_UPGRADE}"),
+                        false => format!("turned {peer} away: {refusal}"),
                     };
                     self.complain(cx, Level::Warning, text);
                 }
@@ -93,7 +99,7 @@ impl Links {
             return;
         }
         let version = welcome.version;
-        if version < self.oldest || version > self.newest {
+        if version < self.oldest() || version > self.newest {
             let text = format!("{peer} wants to speak version {version} of the protocol");
             self.complain(cx, Level::Error, text);
             self.close(cx, conn, "it wants to speak a version that was not offered", events);

@@ -2,7 +2,7 @@
 
 use waltz_io::Tickets;
 use waltz_protocol::time::Random;
-use waltz_protocol::wire::Welcome;
+use waltz_protocol::wire::{UNFINISHED_UPGRADE, Welcome};
 
 use super::*;
 
@@ -36,7 +36,7 @@ impl Rig {
 
     pub(super) fn with_access(node: NodeId, newest: Version, access: AccessConfig) -> Self {
         let links =
-            Links::new(node, CLUSTER, Version::PREVIOUS..=newest, LinkConfig::default(), access);
+            Links::new(node, CLUSTER, Version::RELEASE_0_1..=newest, LinkConfig::default(), access);
         let random = Random::new(1);
         let tickets = Tickets::default();
         Self { links, random, tickets, effects: Vec::new(), events: Vec::new() }
@@ -113,13 +113,25 @@ fn the_newest_common_version_is_spoken_in_both_directions() {
 
 #[test]
 fn a_welcome_in_a_version_that_was_not_offered_is_not_taken() {
-    for version in [0, 13, 15] {
+    for version in [0, 14, 16] {
         let (mut dialler, _) = dialled(Version::PREVIOUS);
         let welcome = Welcome { version: Version(version), cluster: CLUSTER, node: ACCEPTOR };
         dialler.receive(dialled_end(), &Message::Welcome(welcome));
         assert!(!dialler.links.is_up(Peer::Node(ACCEPTOR)));
         assert_eq!(dialler.closed(), ["it wants to speak a version that was not offered"]);
     }
+}
+
+#[test]
+fn a_node_that_0_1_5_refuses_says_how_to_proceed() {
+    let (mut dialler, hello) = dialled(Version::NEWEST);
+    assert!(matches!(hello, Message::Hello(Hello { oldest: Version::PREVIOUS, .. })));
+    let refusal = Refusal::Version { oldest: Version(5), newest: Version::RELEASE_0_1 };
+    dialler.receive(dialled_end(), &Message::Refused(refusal));
+    assert!(!dialler.links.is_up(Peer::Node(ACCEPTOR)));
+    assert!(dialler.effects.iter().any(|effect| {
+        matches!(effect, Effect::Report(report) if report.text.contains(UNFINISHED_UPGRADE))
+    }));
 }
 
 #[test]

@@ -9,9 +9,14 @@ use super::{LinkEvent, Links, State};
 use crate::planted::NodeBug;
 
 impl Links {
+    /// The version to which this node knows the cluster's upgrade to be finished.
+    pub(in crate::node) fn finished(&self) -> Version {
+        self.finished
+    }
+
     /// The oldest version that this node accepts.
-    pub(in crate::node) fn oldest(&self) -> Version {
-        self.oldest
+    pub(super) fn oldest(&self) -> Version {
+        self.finished.max(Version::PREVIOUS)
     }
 
     /// Accepts no version before this one from now on, and closes the connections that use one.
@@ -21,8 +26,8 @@ impl Links {
         oldest: Version,
         events: &mut Vec<LinkEvent>,
     ) {
-        assert!((self.oldest..=self.newest).contains(&oldest), "the version never decreases");
-        self.oldest = oldest;
+        assert!((self.oldest()..=self.newest).contains(&oldest), "the version never decreases");
+        self.finished = oldest;
         if self.planted.has(NodeBug::KeepOlderPeers) {
             return;
         }

@@ -12,13 +12,11 @@
 //! | `names` | the previous names of logs |
 //! | `forks` | the forks of partitions |
 //! | `stored` | the entry's form on disks and on the wire |
-//! | `protocol_14` | the form in which protocol 14 carries the deletion of a log |
 
 mod change;
 mod forks;
 mod names;
 mod node_hold;
-mod protocol_14;
 mod stored;
 #[cfg(test)]
 mod tests;

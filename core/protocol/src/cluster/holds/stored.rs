@@ -25,8 +25,7 @@ const EXEMPTION: ArchiveHold = ArchiveHold { archive: ArchiveId(0), all_partitio
 /// The highest log id, which no cluster reaches in practice.
 const MARKER_LOG: LogId = LogId::LAST;
 
-pub(super) const DELETION: ArchiveHold =
-    ArchiveHold { archive: ArchiveId(u64::MAX), all_partitions: false };
+const DELETION: ArchiveHold = ArchiveHold { archive: ArchiveId(u64::MAX), all_partitions: false };
 
 const DELETION_PREFIX: &str = "__waltz.deletion.";
 
@@ -34,12 +33,12 @@ const DELETION_PREFIX: &str = "__waltz.deletion.";
 pub(super) const MAX_ATTEMPT_BYTES: usize = MAX_CONSUMER_NAME - DELETION_PREFIX.len();
 
 /// Returns the name of the hold that stands for an attempt to delete a log.
-pub(super) fn deletion_name(attempt: &str) -> String {
+fn deletion_name(attempt: &str) -> String {
     format!("{DELETION_PREFIX}{attempt}")
 }
 
 /// The inverse of [`deletion_name`].
-pub(super) fn deletion_attempt(name: &str) -> Option<&str> {
+fn deletion_attempt(name: &str) -> Option<&str> {
     name.strip_prefix(DELETION_PREFIX)
 }
 

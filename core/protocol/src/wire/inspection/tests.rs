@@ -104,10 +104,8 @@ fn status(partition: PartitionId) -> PartitionStatus {
 /// It comes through.
 fn check_long(reply: ServerReply) {
     let message = Message::Server(reply);
-    for version in [Version::PREVIOUS, Version::NEWEST] {
-        let frame = message.framed(version, Bytes::new()).expect("it fits a frame");
-        assert_eq!(frame.open(version), Ok((message.clone(), Bytes::new())));
-    }
+    let frame = message.framed(Bytes::new()).expect("it fits a frame");
+    assert_eq!(frame.open(), Ok((message.clone(), Bytes::new())));
 }
 
 #[test]
