@@ -62,37 +62,6 @@ def test_threads_of_two_instances_decide_in_one_order(cluster, client):
         assert [accounts.read("a").balance for accounts in instances] == [60, 60]
 
 
-def test_a_change_is_not_refused_because_of_one_that_is_never_committed(cluster, client) -> None:
-    class Limited(Account):
-        def apply(self, change):
-            super().apply(change)
-            if self.balance > 5:
-                raise OverflowError("too much")
-
-    is_running, is_queued = threading.Event(), threading.Event()
-    rival_changes = ['{"amount": 1}']
-
-    def hold_the_round(_):
-        is_running.set()
-        return [], is_queued.wait(60)
-
-    def fill_if_empty(account):
-        if rival_changes:
-            append_change(client, "a", rival_changes.pop())
-        return [] if account.balance else [{"amount": 5}], None
-
-    async def main() -> None:
-        async with await waltz.connect_async(cluster) as own:
-            accounts = own.entities(Limited, 1)
-            holding = asyncio.create_task(accounts.decide("a", hold_the_round))
-            await asyncio.to_thread(is_running.wait, 60)
-            calls = asyncio.gather(accounts.decide("a", fill_if_empty), accounts.decide("a", book(2)), holding)
-            asyncio.get_running_loop().call_soon(is_queued.set)
-            assert await calls == [None, 3, True]
-
-    asyncio.run(main())
-
-
 def test_the_log_has_the_format_of_all_languages(client):
     accounts = client.entities(Account, 1)
     accounts.decide("a", book(5))

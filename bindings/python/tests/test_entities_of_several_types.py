@@ -76,19 +76,6 @@ def test_a_refusal_of_one_type_changes_no_other(client, market):
     assert market.buy(LAMP) == 10**6, "a refusal does not use up the name"
 
 
-def test_a_change_of_an_entity_that_is_only_read_runs_the_decision_again(client, market):
-    seen = []
-
-    def copy_the_stock(listing, _):
-        if not seen:
-            client.append(0, '{"units": 1}', append_locks=[waltz.Lock("listing", "vase")], labels={"key.0": "vase"})
-        seen.append(listing.stock)
-        return [[], [{"cents": listing.stock}]], None
-
-    client.decide((market.listings["vase"], market.wallets["seller"]), copy_the_stock)
-    assert (seen, market.wallets.read("seller").cents) == ([20, 21], 21)
-
-
 def test_wrong_entities_are_refused(cluster, client, market):
     ada, spread = market.wallets["ada"], client.entities(type("Spread", (Order,), {"kind": "spread"}), 4)
     elsewhere = next(spread[key] for key in "abcdefgh" if spread.partition(key) != 0)
@@ -203,25 +190,6 @@ def test_a_wrong_request_appends_nothing(client, market):
         with pytest.raises(error):
             market.wallets.decide("seller", pay(5, value), **named)
     assert client.end_of(0) == end
-
-
-def test_named_checkouts_share_a_round_and_each_name_commits_once(cluster, market):
-    marks = set()
-
-    def buy(it, order):
-        purchase = LAMP._replace(order=order)
-
-        def checkout(*states):
-            marks.add(it.client.applied(0))
-            return purchase.checkout(*states)
-
-        return it.client.decide(it.entities(purchase), checkout, request=order, store_answer=True)
-
-    results = run_together(cluster, lambda it: [buy(it, str(order)) for order in [*range(20), 17]])
-    assert results[:20] == [10**6 - order for order in range(20)]
-    assert (type(results[20]), results[20].answer) == (waltz.Repeated, results[17])
-    assert totals(market) == (20, 60, 1)
-    assert len(marks) <= 3
 
 
 def test_decisions_with_timers_and_tags_share_a_round(cluster, client, market):

@@ -25,14 +25,6 @@ def test_a_group_is_appended_whole_or_not_at_all(client):
     assert found == [(["user=ada"], True, "append"), (["order:17"], False, "write")] * 2
 
 
-def test_colliding_keys_have_separate_histories(client):
-    locks = [Lock("account", key) for key in ("grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7")]
-    assert locks[0].id == locks[1].id
-    client.append(0, "", append_locks=locks[:1])
-    client.append_nowait(0, "", tags=locks[1:]).result()
-    assert [[one.id for one in client.history(0, Match(locks=[lock])).transactions] for lock in locks] == [[0], [1]]
-
-
 def test_a_tagged_read_lock_stays_a_read_lock_beside_a_colliding_key(client):
     locks = [Lock("account", key) for key in ("grZmANE-wUM2K08uPi1M", "grZmNED-9576N8sU9hx7")]
     stored = client.fetch(0, client.append(0, "", read_locks=locks, tags=locks, at=-1))

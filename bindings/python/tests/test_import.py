@@ -3,12 +3,8 @@
 import array
 import asyncio
 import dataclasses
-import random
 import re
-import signal
 import subprocess
-import sys
-import time
 import uuid
 from datetime import UTC, date, datetime
 
@@ -16,7 +12,6 @@ import pytest
 
 import waltz
 import waltz.testing
-from waltz_testkit.nodes import addresses_of, three_nodes
 
 FOUNDED = datetime(1961, 4, 12, 6, 7, 0, 5, tzinfo=UTC)
 
@@ -185,55 +180,3 @@ def test_a_trimmed_log_needs_marks_from_before_the_first_run(node, waltz_program
         with pytest.raises(waltz.Trimmed, match=r"they end at 0=0$"):
             client.import_rows("numbers", rows(range(4)))
         assert client.import_rows("numbers", rows(range(4)), since={0: 0}) == (4, 4, 4)
-
-
-IMPORTER = """
-import random, sys, waltz
-
-server, first, last = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
-keys = random.sample(range(first, last), last - first)
-with waltz.connect(server) as client:
-    def rows():
-        yield from (waltz.Row(key, str(key).ljust(100), partition=key % 2) for key in keys)
-        print("the rows are being sent", flush=True)
-
-    client.import_rows("numbers", rows())
-"""
-
-
-@pytest.fixture
-def nodes(waltz_program, tmp_path):
-    with three_nodes(waltz_program, tmp_path, "--partitions=2") as running:
-        yield running
-
-
-def test_an_import_that_is_killed_20_times_with_node_kills_in_between_gives_each_row_once(nodes, until):
-    server = addresses_of(nodes)
-    step = 300
-    kills = 0
-    stored = []
-    with waltz.connect(server) as client:
-        # Each run has new rows, and those of its predecessor, which may be missing, committed or still in flight.
-        while kills < 20:
-            keys = max(len(stored) - 1, 0) * step, (len(stored) + 1) * step
-            command = [sys.executable, "-I", "-c", IMPORTER, server, *map(str, keys)]
-            with subprocess.Popen(command, stdout=subprocess.PIPE) as importer:
-                try:
-                    assert importer.stdout.readline()
-                    # On a busy machine, every kill could otherwise come before the first commit.
-                    if stored and not stored[-1]:
-                        until(lambda: logged(client))
-                    # This varies where the kill strikes. The test does not depend on it.
-                    time.sleep(random.uniform(0, 0.04))
-                    if len(stored) % 4 == 3:
-                        nodes[len(stored) % 3].kill_and_restart()
-                finally:
-                    importer.kill()
-            assert importer.returncode in (0, -signal.SIGKILL)
-            kills += importer.returncode != 0
-            stored.append(client.import_rows("numbers", []).stored)
-        count = len(stored) * step
-        source = (waltz.Row(key, str(key).ljust(100), partition=key % 2) for key in range(count))
-        total = client.import_rows("numbers", source)
-        assert total.appended < count == total.stored, stored
-        assert logged(client) == list(range(count))

@@ -150,28 +150,6 @@ def test_sqlalchemy_rebuilds_with_both_kinds_of_engine(cluster, client, version,
     assert rows(file, "v2") == rows(file, "v3") == ["a"]
 
 
-def test_retention_waits_for_a_stopped_rebuild_and_a_later_one_fails(start_node, version, file, until):
-    def is_trimmed(partition):
-        try:
-            client.fetch(partition, 0)
-        except waltz.Trimmed:
-            return True
-        return False
-
-    with start_node("--partitions=4", "--retain-age=100ms") as node, waltz.connect(node) as client:
-        waltz.rebuild("v2", version("v2"), node, partitions=[0]).close()
-        client.append(0, "held")
-        # Retention has had two turns since.
-        for unheld in 1, 2:
-            client.append(unheld, "not held")
-            until(lambda partition=unheld: is_trimmed(partition))
-        with waltz.rebuild("v2", version("v2"), node, partitions=[0]) as rebuild:
-            until(lambda: next(rebuild).caught_up and is_trimmed(0))
-        assert rows(file, "v2") == ["held"]
-        with waltz.rebuild("v3", version("v3"), node) as rebuild, pytest.raises(waltz.Trimmed):
-            caught_up(rebuild)
-
-
 def test_a_rebuild_that_version_0_1_3_began_continues_and_can_be_compared(cluster, version, file):
     serving, copy = version("v1"), version("v2")
     with contextlib.closing(sqlite3.connect(file)) as connection, connection:

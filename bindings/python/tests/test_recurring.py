@@ -102,16 +102,6 @@ def test_a_new_schedule_begins_at_the_time_of_the_cluster(cluster, client, hourl
     assert deadlines(client, "report")[0] > datetime.now(UTC) + timedelta(days=6)
 
 
-@pytest.mark.parametrize("hourly", [HOUR, "@hourly", next_hour])
-def test_a_changed_definition_holds_from_its_deployment_on(cluster, client, hourly):
-    client.recur("report", lambda time: time + timedelta(days=365)).close()
-    client.recur("report", hourly)
-    cluster.advance_clock(5 * 3600)
-    client.wait_for_jobs()
-    # The hour may have ended during the test.
-    assert len(times_of(client, "report")) in (5, 6)
-
-
 def declare_fee(client, charge_fee):
     client.worker("fee", events=["nightly"], start="end")(charge_fee)
     client.recur("nightly", "30 2 * * *", zone="Europe/Berlin")

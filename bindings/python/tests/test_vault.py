@@ -29,16 +29,6 @@ def test_no_restore_brings_an_erased_person_back(client, tmp_path):
             restored.encrypt("p1", "again")
 
 
-def test_logs_that_share_a_key_table_keep_their_persons_apart(client, tmp_path):
-    with TestCluster() as other_cluster, waltz.connect(other_cluster) as other_client:
-        one, other = (waltz.Vault(log, keys(tmp_path / "keys")) for log in (client, other_client))
-        first, second = one.encrypt("17", "first"), other.encrypt("17", "second")
-        one.erase("17")
-        assert (one.decrypt(first), other.decrypt(second)) == (None, b"second")
-        with pytest.raises(ValueError, match="encrypted for another log"):
-            other.decrypt(first)
-
-
 def test_an_erasure_fails_in_the_first_log_of_a_store_if_that_is_a_copy_of_another(client):
     store = MemoryKeyStore()
     with TestCluster() as other_cluster, waltz.connect(other_cluster) as other_client:

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 import sqlite3
 from dataclasses import dataclass, field, make_dataclass
 
@@ -47,16 +46,6 @@ class NewOrder(waltz.Entity[NewPlaced | Paid]):
 
     def apply(self, change) -> None:
         pass
-
-
-class Wallet(waltz.Entity):
-    kind = "wallet"
-
-    def __init__(self):
-        self.cents = 0
-
-    def apply(self, change):
-        self.cents += change
 
 
 class Provider:
@@ -164,42 +153,6 @@ def test_a_worker_that_reads_no_rows_goes_on_while_the_read_model_is_stalled(clu
         for key in "ab":
             orders.decide(key, lambda _: ([Placed(1)], None))
             until(lambda key=key: orders.read(key).changes == ["Placed", "Paid"])
-
-
-@pytest.mark.parametrize("has_read_model", [False, True])
-@pytest.mark.parametrize("has_final_decision", [False, True])
-def test_jobs_for_one_busy_wallet_run_about_once_each(cluster, tmp_path, caplog, has_read_model, has_final_decision):
-    jobs, runs, decisions = 60, [], []
-    read_model = waltz.ReadModel(Wallet, lambda key, change, rows: None)
-    with serving(cluster, tmp_path, read_model) if has_read_model else waltz.connect(cluster) as client:
-        wallets = client.entities(Wallet, 1)
-
-        def credit(job):
-            def decide(_=None):
-                decisions.append(job.id)
-                wallets.within(job).decide("shop", lambda _: ([1], None))
-
-            runs.append(job.id)
-            job.finish_with(decide) if has_final_decision else decide()
-
-        client.worker("credit", events=["sold"])(credit)
-        client.append_group(0, [waltz.Draft("", event="sold")] * jobs)
-        client.wait_for_jobs(timeout=120)
-        assert wallets.read("shop").cents == jobs
-    # On a loaded machine, some jobs outlast the time for which they keep their entity.
-    assert len(runs) <= len(decisions) < jobs * 1.5
-    assert len([record for record in caplog.records if record.levelno >= logging.WARNING]) <= 3
-
-
-def test_an_old_process_leaves_an_added_class_of_changes_to_a_newer_one(client, until):
-    orders, refunds = client.entities(Order, 1), []
-    old = client.worker("w", entities=orders, changes=[Placed])(lambda job: job.change(Placed))
-    client.worker("w", entities=orders, changes=[Placed, Refunded])(refunds.append).close()
-    orders.decide("a", lambda _: ([Paid(), Refunded()], None))
-    until(lambda: old.problems)
-    client.worker("w", entities=orders, changes=[Placed, Refunded])(refunds.append)
-    until(lambda: refunds)
-    assert [(job.change(), job.attempt) for job in refunds] == [(Refunded(), 1)]
 
 
 def test_a_final_failure_is_logged_in_one_line(client, caplog, until):

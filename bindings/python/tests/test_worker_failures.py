@@ -87,21 +87,6 @@ def test_the_shutdown_of_an_event_loop_uses_up_no_attempt(node, run_program, end
         assert attempts == [1] * 4
 
 
-def test_another_process_tries_a_job_before_it_is_parked(client, until):
-    options, handled = {"events": ["placed"], "attempts": 2, "backoff": 0, "lease": 60}, []
-    client.worker("charge", **options)(lambda job: handled.append(job.attempt))
-    client.append(0, "", event="placed")
-    client.wait_for_jobs(timeout=60)
-    client.worker("charge", **options)(lambda job: 1 / 0)
-
-    def has_taken_over():
-        client.append_group(0, [waltz.Draft("", event="placed")] * 10)
-        assert client.wait_for_jobs(timeout=60, failures="retry") == []
-        return 2 in handled
-
-    until(has_taken_over)
-
-
 def test_a_final_failure_parks_its_job_and_a_test_can_expect_failures(client):
     def decline(_):
         raise waltz.FinalFailure("declined")

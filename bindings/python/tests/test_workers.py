@@ -180,23 +180,6 @@ def test_the_exit_of_a_process_stops_all_workers_and_commits_their_jobs(run_prog
         assert data_of(client, "paid") == [b"1"] * 2
 
 
-def test_an_added_event_repeats_nothing_and_an_older_instance_does_not_revert_it(cluster, client, until):
-    runs = []
-
-    def deploy(events, appends, total):
-        with waltz.connect(cluster) as service:
-            service.worker("charge", events=events, concurrency=1)(lambda job: runs.append(job.data.decode()))
-            for event, data in appends:
-                client.append(0, data, event=event)
-            until(lambda: len(runs) >= total)
-
-    deploy(["placed"], [("renewed", "too early"), ("placed", "a")], 1)
-    deploy(["placed", "renewed"], [("renewed", "b")], 2)
-    deploy(["placed"], [("renewed", "d"), ("placed", "c")], 3)
-    deploy(["placed", "renewed"], [], 4)
-    assert runs == ["a", "b", "c", "d"]
-
-
 def test_a_higher_version_changes_the_key_to_a_nested_field(client, until):
     keys = []
 

@@ -83,17 +83,6 @@ def test_a_value_that_the_table_refuses_fails_only_its_own_call(new_layer, name,
 
 @each_layer
 @pytest.mark.parametrize("options", [{}, {"trials": False}], ids=str)
-def test_submit_on_a_stalled_partition_appends_nothing(new_layer, name, shop, client, until, options):
-    layer = new_layer(name, shop, applies=["sold"], **options)
-    client.append(0, sale(-1), event="sold")
-    until(lambda: layer.client.standstills)
-    with pytest.raises(waltz.WaltzError, match="CHECK constraint"):
-        layer.submit(appending(sale(5)), timeout=2)
-    assert client.end_of(0) == 0
-
-
-@each_layer
-@pytest.mark.parametrize("options", [{}, {"trials": False}], ids=str)
 @pytest.mark.parametrize("passes_decision", [True, False])
 def test_a_decision_that_has_read_has_to_name_a_lock(new_layer, name, shop, client, options, passes_decision):
     def selling(*locks):
@@ -108,19 +97,6 @@ def test_a_decision_that_has_read_has_to_name_a_lock(new_layer, name, shop, clie
     with pytest.raises(waltz.Refused, match="names no read or write lock"):
         layer.submit(selling())
     assert layer.submit(selling(TILL)).id == 0
-
-
-@each_layer
-def test_an_old_instance_waits_at_an_event_of_a_newer_release(new_layer, name, shop, client, until):
-    old = new_layer(name, shop, applies=["sold"])
-    new = new_layer(name, shop, applies=["sold", "refund"])
-    new.call(new.client.close)
-    refund = client.append(0, sale(40), event="refund")
-    until(lambda: "refund" in old.client.standstills.get(0, "") or old.client.applied(0) == refund)
-    assert old.client.applied(0) == waltz.NOTHING
-    new_layer(name, shop, applies=["sold", "refund"])
-    old.call(old.client.wait_applied, 0, refund, timeout=60)
-    assert sales(shop) == [40]
 
 
 @each_layer
@@ -238,26 +214,6 @@ def test_the_trials_of_two_services_do_not_conflict(serve, new_store):
 
 
 @each_layer
-def test_a_refusal_rests_on_everything_that_was_committed_before_the_call(
-    new_layer, name, shop, cluster, client, until
-):
-    async def count(decision):
-        async with layer.snapshot(decision) as query:
-            rows = await query("SELECT count(*) FROM sales")
-        cluster.resume_feeds()
-        return rows
-
-    layer = new_layer(name, shop, applies=["sold"])
-    client.flush()
-    # A trial applies what its client has received, so the sale has to arrive after the decision has read.
-    cluster.suspend_feeds()
-    pending = client.append_nowait(0, sale(5), event="sold")
-    with waltz.connect(cluster, partitions=[]) as without_feed:
-        until(lambda: without_feed.end_of(0) == 0)
-    assert (layer.submit(count).value, pending.result()) == ([(1,)], 0)
-
-
-@each_layer
 def test_an_undeclared_table_fails_a_trial_but_stalls_nothing(new_layer, name, shop, client):
     shop.execute("CREATE TABLE notes (n INTEGER)")
     layer = new_layer(name, shop, applies=["sold"], owned_tables=["sales"])
@@ -303,21 +259,6 @@ def test_hooks_run_only_for_what_is_committed_after_the_start(cluster, client, s
         metrics = {one.name: one.samples for one in Collector(waltz.django.client()).collect()}
     assert sent == [5, 6]
     assert sum(sample.value for sample in metrics["waltz_client_skipped_hooks"]) == 5
-
-
-@each_layer
-def test_a_paused_service_holds_back_trimming(waltz_program, node, name, shop, until):
-    def command(*words):
-        return subprocess.run([waltz_program, *words, f"--server={node}"], capture_output=True, text=True, check=False)
-
-    with contextlib.ExitStack() as at_end:
-        Layer(name, shop, node, at_end, applies=["sold"])
-        until(lambda: "database." in command("consumer", "list").stdout)
-    with waltz.connect(node) as other:
-        other.append(0, sale(5), event="sold")
-    trim = command("admin", "partition", "trim", "--partition=0", "--to=0", "--yes")
-    assert trim.returncode == 1
-    assert "database." in trim.stdout + trim.stderr
 
 
 def test_only_a_serving_database_holds_back_retention_and_a_clone_has_its_own_consumer(

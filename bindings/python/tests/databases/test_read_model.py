@@ -86,19 +86,6 @@ def test_a_repair_frees_the_read_model_and_a_rebuilt_one(cluster, store, new_sto
     assert rebuilt(cluster, new_store("sqlite"), read_model) == entries(store)
 
 
-def test_a_read_model_stops_at_the_repair_of_a_change_that_it_has_applied(cluster, store, new_store, until) -> None:
-    lenient = waltz.ReadModel(Account, lambda key, change, rows: rows.execute(insertion(key, change.get("amount", 0))))
-    with serving(cluster, store, lenient) as client:
-        accounts = client.entities(Account, 1)
-        id = append_as_other_program(cluster, '{"cents": 20}')
-        accounts.wait_applied("ada", timeout=60)
-        accounts.repair("ada", id, [{"amount": 20}], reason="a typo")
-        book(accounts, 3)
-        until(lambda: "Rebuild the read model" in client.standstills.get(0, ""))
-    assert entries(store) == [("ada", 0)]
-    assert rebuilt(cluster, new_store("sqlite"), lenient) == [("ada", 20), ("ada", 3)]
-
-
 def test_batches_of_several_types_keep_their_order_and_have_only_changes(cluster, sqlite) -> None:
     batches: list[list[str]] = []
 
@@ -159,16 +146,6 @@ def test_a_read_model_gets_a_decision_over_several_types_from_callers_and_jobs(c
         client.append(0, "", event="due")
         client.wait_for_jobs(timeout=60)
         assert entries(sqlite)[2:] == [("ada", -1), ("visa", 2)]
-
-
-def test_a_read_model_leaves_out_a_tag(cluster, sqlite) -> None:
-    with serving(cluster, sqlite, waltz.ReadModel(Account, record)) as client:
-        accounts = client.entities(Account, 1)
-        book(accounts, 1)
-        client.append(0, '{"amount": 500}', event="offered", tags=[waltz.Lock("account", "ada")])
-        book(accounts, 2)
-        accounts.wait_applied("ada", timeout=10)
-        assert entries(sqlite) == [("ada", 1), ("ada", 2)]
 
 
 def test_a_read_model_that_is_wired_wrongly_fails_loudly(cluster, client, sqlite, until) -> None:

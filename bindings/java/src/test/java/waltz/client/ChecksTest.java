@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -24,11 +25,11 @@ import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.Parameter;
 import org.junit.jupiter.params.ParameterizedClass;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 /** The replay and lock checks with plain JDBC. */
 @ParameterizedClass
-@ValueSource(strings = {"h2", "sqlite", "postgresql", "mariadb"})
+@MethodSource("databases")
 class ChecksTest extends OnCluster {
     private static final String BALANCE = "SELECT balance FROM account";
 
@@ -72,6 +73,10 @@ class ChecksTest extends OnCluster {
             }
             return isCovered;
         }
+    }
+
+    static Stream<String> databases() {
+        return drivers(List.of("h2", "postgresql"), List.of("sqlite", "mariadb"));
     }
 
     @BeforeEach

@@ -16,21 +16,16 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedClass;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 /** Deadlines, interrupts and closing end a wait for the database. Each driver is aborted in its own way. */
 @ParameterizedClass
-@ValueSource(strings = {"postgresql", "mariadb", "mysql"})
+@MethodSource("serverDrivers")
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class DatabaseWaitTest extends OnDatabaseServer {
     private static final CallLimits SHORT = CallLimits.of(Duration.ofMillis(500));
 
     private final AtomicInteger executions = new AtomicInteger();
-
-    /** An annotation would skip the method that closes this test's cluster. */
-    private static void assumeLongRun() {
-        assumeTrue("1".equals(System.getenv("WALTZ_TEST_LONG")), "only in a long run");
-    }
 
     private String count(TransactionBuilder builder) throws SQLException {
         return inSnapshot(builder, COUNT);

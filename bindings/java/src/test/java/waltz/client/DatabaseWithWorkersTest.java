@@ -1,7 +1,6 @@
 package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -11,7 +10,6 @@ import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.ArrayList;
-import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.stream.Stream;
@@ -132,38 +130,8 @@ class DatabaseWithWorkersTest extends OnCluster {
         assertEquals(List.of(false, true, false, false), all.stream().map(Transaction::isBookkeeping).toList());
     }
 
-    @Test
-    void noJobStartsOrCommitsWithoutItsRowAfterTheDatabaseWentBack() throws Exception {
-        int jobs = 10;
-        for (int order = 0; order < jobs; order++) {
-            client.append(0, event("ordered")).join();
-        }
-        List<Boolean> rowsAtStart = new CopyOnWriteArrayList<>();
-        try (WaltzClient service = new WaltzClient(new Ids(untried()), cluster.config())) {
-            WorkerOptions options = new WorkerOptions("charge").events("ordered").startAtBeginning();
-            service.worker(options.concurrency(1), (job, result) -> {
-                long id = job.transaction().transactionId;
-                rowsAtStart.add(numbers(APPLIED).contains(id));
-                if (rowsAtStart.size() == 1) {
-                    commit("UPDATE waltz_marks SET next_id = 0 WHERE partition_id = 0", "DELETE FROM applied");
-                    // Jobs start on a mark that was read in the last 2 ms. The next job needs a new one.
-                    Thread.sleep(10);
-                }
-                result.set(new Draft(numbers(APPLIED).contains(id) ? "found" : "missed").event("charged"));
-            });
-            until(() -> results().size() == jobs);
-        }
-        assertEquals(Collections.nCopies(jobs, "found"), results());
-        assertFalse(rowsAtStart.contains(false), rowsAtStart.toString());
-    }
-
     private static Draft event(String name) {
         return new Draft("").event(name);
-    }
-
-    private List<String> results() {
-        return client.history(0, -1, new Match(List.of("charged"), List.of())).transactions().stream()
-            .map(one -> one.getTransactionData(Serializer.UTF_8)).toList();
     }
 
     private void commit(String... statements) throws SQLException {

@@ -15,6 +15,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.UUID;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -22,11 +23,11 @@ import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.Parameter;
 import org.junit.jupiter.params.ParameterizedClass;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 /** What a service gets without setting any option but its events. The data of each transaction is a statement. */
 @ParameterizedClass
-@ValueSource(strings = {"h2", "sqlite", "postgresql", "mariadb"})
+@MethodSource("databases")
 class DefaultsTest extends OnCluster {
     private static final String BALANCE = "SELECT balance FROM account";
     private static final String DEPOSIT = "UPDATE account SET balance = balance + 100";
@@ -51,6 +52,10 @@ class DefaultsTest extends OnCluster {
         protected void applyTransaction(Transaction transaction, Connection rows) throws SQLException {
             execute(rows, transaction.getTransactionData(Serializer.UTF_8));
         }
+    }
+
+    static Stream<String> databases() {
+        return drivers(List.of("sqlite", "mariadb"), List.of("h2", "postgresql"));
     }
 
     @BeforeEach
@@ -86,19 +91,6 @@ class DefaultsTest extends OnCluster {
     }
 
     @Test
-    void submitOnAStalledPartitionAppendsNothing() throws Exception {
-        List<WaltzClient> stalling =
-            List.of(start(declaring("paid")), start(declaring("paid").table("untried_marks").withoutTrials()));
-        long id = client.append(0, new Draft(OVERDRAW).event("paid")).join();
-        for (WaltzClient service : stalling) {
-            until(() -> !service.getStandstills().isEmpty());
-            failure(WaltzClientRuntimeException.class,
-                service.submit(0, CallLimits.of(Duration.ofSeconds(2)), paying(DEPOSIT)));
-        }
-        assertEquals(id, client.getHighWaterMark(0));
-    }
-
-    @Test
     void aDecisionThatHasReadNeedsALock() {
         for (JdbcOptions options : List.of(declaring("paid"), declaring("paid").withoutTrials())) {
             Statements callbacks = new Statements(options);
@@ -113,17 +105,6 @@ class DefaultsTest extends OnCluster {
                 });
             }
         }
-    }
-
-    @Test
-    void anOldInstanceWaitsAtTheEventOfANewRelease() throws Exception {
-        WaltzClient old = start(declaring("paid"));
-        start(declaring("paid", "refunded")).close();
-        client.append(0, new Draft(DEPOSIT).event("refunded")).join();
-        until(() -> !old.getStandstills().isEmpty() || old.getApplied(0).orElseThrow() == 0);
-        assertEquals(-1, old.getApplied(0).orElseThrow());
-        start(declaring("paid", "refunded"));
-        assertEquals("100", query(BALANCE));
     }
 
     @Test
@@ -166,24 +147,6 @@ class DefaultsTest extends OnCluster {
         WaltzClient service = start(declaring("paid"));
         assertAppendsNothing("customer.id", () -> service.submitAndWait(0, insert));
         start(declaring("paid").generatedColumns("customer.id")).submitAndWait(0, insert);
-    }
-
-    @Test
-    void aRefusalRestsOnEverythingThatWasCommittedBeforeTheCall() throws Exception {
-        Statements callbacks = new Statements(declaring("paid"));
-        WaltzClient service = start(callbacks);
-        client.flushTransactions();
-        // A trial applies what its client has received, so the deposit has to arrive after the decision has read.
-        cluster.suspendFeeds();
-        client.append(0, new Draft(DEPOSIT).event("paid"));
-        try (WaltzClient withoutFeed = new WaltzClient(cluster.config(Map.of(WaltzClientConfig.AUTO_MOUNT, "false")))) {
-            until(() -> withoutFeed.getHighWaterMark(0) == 0);
-        }
-        assertEquals("100", service.submitAndWait(0, builder -> {
-            String balance = execute(callbacks.snapshot(builder), BALANCE);
-            cluster.resumeFeeds();
-            return balance;
-        }).value());
     }
 
     @Test

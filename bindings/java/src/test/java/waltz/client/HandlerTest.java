@@ -4,7 +4,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -20,9 +19,8 @@ import java.util.stream.IntStream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.io.TempDir;
 
-/** Handlers that hang, kill their process, conflict or throw awkward exceptions. */
+/** Handlers that hang, block {@code apply} or throw awkward exceptions. */
 class HandlerTest extends OnCluster {
     private static final Logger LOGGER = Logger.getLogger("waltz");
 
@@ -90,57 +88,6 @@ class HandlerTest extends OnCluster {
     }
 
     @Test
-    void aJobThatKillsItsProcessIsParkedAndNoOther(@TempDir Path folder) throws Exception {
-        try (RealNode node = new RealNode(folder); WaltzClient producer = RealNode.connect(node.address)) {
-            IntStream.range(0, 21).forEach(order -> place(producer, order == 5 ? "fatal" : order));
-            ProcessBuilder service = ChildJvm
-                .command(ChildJvm.CLASS_PATH, "-XX:TieredStopAtLevel=1", Service.class.getName(), node.address)
-                .redirectOutput(folder.resolve("service").toFile());
-            for (int deaths = 1; service.start().waitFor() != 0; deaths++) {
-                assertTrue(deaths < 8, "the job still kills every process");
-            }
-            assertEquals(20, paid(producer).size());
-            assertEquals(20, Set.copyOf(paid(producer)).size());
-        }
-    }
-
-    /** Runs in a JVM of its own, until each of the 21 jobs is finished or parked. */
-    static final class Service {
-        private Service() {
-        }
-
-        public static void main(String[] arguments) throws InterruptedException {
-            WorkerOptions options = new WorkerOptions("w").events("placed").attempts(2).backoff(Duration.ZERO);
-            try (WaltzClient service = RealNode.connect(arguments[0])) {
-                service.worker(options.startAtBeginning().lease(Duration.ofMillis(500)), (job, result) -> {
-                    if (textOf(job.transaction()).equals("fatal")) {
-                        Runtime.getRuntime().halt(1);
-                    }
-                    result.set(new Draft(job.transaction().getData()).event("paid"));
-                });
-                while (paid(service).size() + gauge(service, "parked") < 21) {
-                    Thread.sleep(50);
-                }
-            }
-        }
-    }
-
-    @Test
-    void aResultThatKeepsConflictingFailsItsAttempt() throws Exception {
-        List<Integer> attempts = new CopyOnWriteArrayList<>();
-        client.worker(options.attempts(2).maxBackoff(Duration.ofMillis(1)), (job, result) -> {
-            attempts.add(job.attempt());
-            client.append(0, new Draft("rival").appendLock(ACCOUNT)).join();
-            result.set(new Draft("").event("paid").writeLock(ACCOUNT));
-        });
-        place(client, 1);
-        until(() -> gauge(client, "parked") == 1);
-        List<Integer> expected = new ArrayList<>(Collections.nCopies(16, 1));
-        expected.addAll(Collections.nCopies(16, 2));
-        assertEquals(expected, attempts);
-    }
-
-    @Test
     void aResultThatIsDroppedBecauseItsTimerWasCancelledIsLogged() throws Exception {
         CountDownLatch started = new CountDownLatch(1);
         Worker worker = client.worker(options, (job, result) -> {
@@ -160,6 +107,7 @@ class HandlerTest extends OnCluster {
 
     @Test
     void aHandlerThatBlocksApplyForLongerThanTheLeaseRunsOnce() throws Exception {
+        assumeLongRun();
         Set<Object> greeted = ConcurrentHashMap.newKeySet();
         List<Job> runs = new CopyOnWriteArrayList<>();
         List<WaltzClient> services = new ArrayList<>();

@@ -41,6 +41,7 @@ class LockTest extends OnCluster {
 
     @Test
     void aKeyIsCreatedOnceAtAnyLengthOfTheLog() {
+        assumeLongRun();
         create(0, ACCOUNT).join();
         for (int batch = 0; batch < 40; batch++) {
             IntStream.range(0, 1000).mapToObj(it -> client.append(0, new Draft("x"))).toList()

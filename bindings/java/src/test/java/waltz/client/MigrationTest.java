@@ -11,11 +11,11 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedClass;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 
 /** After a rewrite, an older snapshot finds the table empty on PostgreSQL, and gets the error 1412 on MySQL. */
 @ParameterizedClass
-@ValueSource(strings = {"postgresql", "mariadb", "mysql"})
+@MethodSource("serverDrivers")
 class MigrationTest extends OnDatabaseServer {
     private final AtomicBoolean isMigrationDue = new AtomicBoolean();
 

@@ -2,6 +2,7 @@ package waltz.client;
 
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import java.util.ArrayList;
 import java.util.List;
@@ -11,6 +12,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.function.IntConsumer;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Timeout;
 
@@ -19,6 +21,7 @@ import org.junit.jupiter.api.Timeout;
 abstract class OnCluster {
     static final PartitionLocalLock ACCOUNT = new PartitionLocalLock("account", 7);
     static final PartitionLocalLock UNRELATED = new PartitionLocalLock("unrelated", 0);
+    private static final boolean IS_LONG_RUN = "1".equals(System.getenv("WALTZ_TEST_LONG"));
 
     final long held = Native.held();
     /** Most tests make mistakes on purpose, or count the calls of their code. The others ask for the checks. */
@@ -35,6 +38,16 @@ abstract class OnCluster {
             System.gc();
             Thread.sleep(5);
         }
+    }
+
+    /** An annotation would skip the method that closes this test's cluster. */
+    static void assumeLongRun() {
+        assumeTrue(IS_LONG_RUN, "only in a long run");
+    }
+
+    /** The arguments of a parameterized class. */
+    static Stream<String> drivers(List<String> inEveryRun, List<String> inLongRun) {
+        return Stream.concat(inEveryRun.stream(), IS_LONG_RUN ? inLongRun.stream() : Stream.empty());
     }
 
     static void until(Callable<Boolean> condition) throws Exception {

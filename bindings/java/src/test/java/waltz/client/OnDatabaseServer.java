@@ -10,7 +10,9 @@ import java.sql.PreparedStatement;
 import java.sql.ResultSet;
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.List;
 import java.util.UUID;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.params.Parameter;
@@ -59,6 +61,10 @@ abstract class OnDatabaseServer extends OnCluster {
         // Callbacks release their state machine when they are collected.
         service = null;
         callbacks = null;
+    }
+
+    static Stream<String> serverDrivers() {
+        return drivers(List.of("postgresql", "mariadb"), List.of("mysql"));
     }
 
     /** Returns the URL of a new database, or skips the test if the driver has no server. */

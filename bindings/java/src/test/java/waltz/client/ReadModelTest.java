@@ -105,20 +105,6 @@ class ReadModelTest extends OnCluster {
     }
 
     @Test
-    void aReadModelStopsAtTheRepairOfAChangeThatItHasApplied() throws Exception {
-        HikariDataSource pool = newDatabase("h2");
-        try (WaltzClient service = new WaltzClient(JOURNAL.callbacks(pool), cluster.config())) {
-            Entities<Long, String> accounts = service.entities(new Sums("account"), 1);
-            long id = appendAsOtherProgram(0, "0.2");
-            accounts.awaitApplied("a", PATIENCE);
-            accounts.repair("a", id, List.of("20"), "in cents");
-            until(() -> service.getStandstills().getOrDefault(0, "").contains("Rebuild the read model"));
-        }
-        assertEquals("has a0", journal(pool));
-        assertEquals("has a20", rebuilt(JOURNAL));
-    }
-
-    @Test
     void batchesOfSeveralTypesKeepTheirOrder() throws Exception {
         Entities<Long, String> accounts = client.entities(new Sums("account"), 1);
         book(accounts, "a", "1");

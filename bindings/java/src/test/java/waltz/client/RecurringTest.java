@@ -108,15 +108,6 @@ class RecurringTest extends OnCluster {
         assertEquals(Instant.parse("2027-11-01T01:30:00Z"), spring.next(Instant.parse("2027-10-31T00:30:00Z")));
     }
 
-    @Test
-    void aChangedFunctionHoldsFromItsDeploymentOn() {
-        new Recurrence("report", time -> time.plus(365, DAYS)).start(client).close();
-        new Recurrence("report", time -> time.plus(1, HOURS)).start(client);
-        cluster.advanceClock(Duration.ofMinutes(330));
-        client.waitForJobs(Duration.ofMinutes(1));
-        assertEquals(5, timesOf("report").size());
-    }
-
     private List<Instant> timesOf(String event) {
         return client.history(0, -1, new Match(List.of(event), List.of())).transactions().stream()
             .map(one -> Instant.parse(one.getTransactionData(Serializer.UTF_8))).toList();

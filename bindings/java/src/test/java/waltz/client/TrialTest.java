@@ -13,12 +13,12 @@ import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedClass;
-import org.junit.jupiter.params.provider.ValueSource;
+import org.junit.jupiter.params.provider.MethodSource;
 import waltz.client.AbstractClientCallbacksForJDBC.ForbiddenJdbcCallException;
 
 /** Trials with each driver of a database server, on a pool of one connection. A transaction is the new balance. */
 @ParameterizedClass
-@ValueSource(strings = {"postgresql", "mariadb", "mysql"})
+@MethodSource("serverDrivers")
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class TrialTest extends OnDatabaseServer {
     private static final String BALANCE = "SELECT balance FROM account";

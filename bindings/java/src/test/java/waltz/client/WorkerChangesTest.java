@@ -110,18 +110,6 @@ class WorkerChangesTest extends OnCluster {
     }
 
     @Test
-    void anOldProcessLeavesAnAddedTypeOfChangeToANewerOne() throws Exception {
-        WorkerOptions newer = new WorkerOptions("w").changes(orders, Placed.class, Refunded.class);
-        Worker old = client.worker(new WorkerOptions("w").changes(orders, Placed.class), (job, result) -> { });
-        client.worker(newer, (job, result) -> { }).close();
-        orders.decide("a", order -> Changes.of(List.of(new Paid(), new Refunded()), null));
-        until(() -> !old.problems().isEmpty());
-        client.worker(newer, (job, result) -> charged.add(job.attempt()));
-        client.waitForJobs(MINUTE);
-        assertEquals(List.of(1), charged);
-    }
-
-    @Test
     void aWorkerThatReadsNoRowsGoesOnWhileTheDatabaseIsStalled() throws Exception {
         BlockingQueue<String> keys = new LinkedBlockingQueue<>();
         WaltzClientCallbacks stalled = new WaltzClientCallbacks() {

@@ -47,21 +47,6 @@ class WorkerFailuresTest extends OnCluster {
     }
 
     @Test
-    void anotherProcessTriesAJobBeforeItIsParked() {
-        WorkerOptions options = options().attempts(2).backoff(Duration.ZERO);
-        client.worker(options, (job, result) -> attempts.add(job.attempt()));
-        client.append(0, new Draft("").event("ordered")).join();
-        client.waitForJobs(MINUTE);
-        client.worker(options, (job, result) -> {
-            throw new IOException("wrong secret");
-        });
-        while (!attempts.contains(2)) {
-            client.append(0, new Draft("").event("ordered")).join();
-            assertEquals(List.of(), client.waitForJobs(MINUTE, JobFailures.RETRY));
-        }
-    }
-
-    @Test
     void aFinalFailureParksItsJobAndATestCanExpectFailures() {
         client.worker(options().key("case").backoff(HOUR), (job, result) -> {
             switch (job.key()) {

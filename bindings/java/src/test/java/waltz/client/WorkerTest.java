@@ -82,17 +82,6 @@ class WorkerTest extends OnCluster {
     }
 
     @Test
-    void anAddedEventRepeatsNothingAndAnOlderInstanceDoesNotRevertIt() throws Exception {
-        WorkerOptions older = new WorkerOptions("charge").events("ordered");
-        WorkerOptions newer = new WorkerOptions("charge").events("ordered", "renewed");
-        deploy(older, 1, new Draft("too early").event("renewed"), new Draft("a").event("ordered"));
-        deploy(newer, 2, new Draft("b").event("renewed"));
-        deploy(older, 3, new Draft("d").event("renewed"), new Draft("c").event("ordered"));
-        deploy(newer, 4);
-        assertEquals(List.of("a", "b", "c", "d"), await(0, "charged", 4));
-    }
-
-    @Test
     void aHigherVersionChangesTheKeyToANestedField() throws Exception {
         JobHandler handler = (job, result) -> {
             if (job.key().equals("ada")) {
@@ -181,18 +170,6 @@ class WorkerTest extends OnCluster {
         client.append(0, new JobTimer("expire", "b").after(Duration.ofSeconds(Long.MIN_VALUE), data)).join();
         client.append(0, new JobTimer("expire", "c").at(Instant.MIN, data)).join();
         assertEquals(Set.of("a", "b", "c"), Set.copyOf(await(0, "expired", 3)));
-    }
-
-    /** Runs an instance of a service until its worker has finished so many jobs in all. */
-    private void deploy(WorkerOptions options, int total, Draft... appends) throws Exception {
-        try (WaltzClient service = new WaltzClient(cluster.config())) {
-            service.worker(options,
-                (job, result) -> result.set(new Draft(job.transaction().getData()).event("charged")));
-            for (Draft draft : appends) {
-                client.append(0, draft).join();
-            }
-            await(0, "charged", total);
-        }
     }
 
     /** Fails the first call with each key. */

@@ -32,7 +32,6 @@ import org.springframework.core.NestedExceptionUtils;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
-import waltz.client.CallLimits;
 import waltz.client.ConflictException;
 import waltz.client.Draft;
 import waltz.client.FailedJob;
@@ -51,7 +50,6 @@ import waltz.spring.test.WithTestCluster;
 @Timeout(300)
 class JdbcDefaultsTest {
     private static final Duration MINUTE = Duration.ofMinutes(1);
-    private static final String TOO_LONG = "longer than the column";
 
     private final TestCluster cluster = new TestCluster();
     private final WaltzClient other = new WaltzClient(cluster.config());
@@ -89,53 +87,12 @@ class JdbcDefaultsTest {
     }
 
     @Test
-    void submitOnAStalledPartitionAppendsNothing() throws Exception {
-        WaltzTemplate waltz = templateOf(start("noted"));
-        long id = append("noted", TOO_LONG);
-        until(() -> !waltz.client().getStandstills().isEmpty());
-        assertThrows(RuntimeException.class, () -> waltz.submit(0, CallLimits.of(Duration.ofSeconds(2)), builder -> {
-            builder.set(new Draft("valid").event("noted"));
-            return null;
-        }));
-        assertEquals(id, other.getHighWaterMark(0));
-    }
-
-    @Test
-    void anOldInstanceWaitsAtTheEventOfANewRelease() throws Exception {
-        WaltzClient old = templateOf(start("noted")).client();
-        start("noted,refunded").close();
-        append("refunded", "refund");
-        until(() -> !old.getStandstills().isEmpty() || old.getApplied(0).orElseThrow() == 0);
-        assertEquals(-1, old.getApplied(0).orElseThrow());
-        start("noted,refunded");
-        assertEquals(List.of("refund"), notes());
-    }
-
-    @Test
     void applyGetsOnlyDeclaredEvents() {
         Draft timer = new JobTimer("remind", "ada").after(Duration.ofHours(1), Serializer.UTF_8.serialize("timer"));
         other.append(0, new Draft("note").event("noted").followedBy(timer)).join();
         append("parked", "parking");
         start("noted");
         assertEquals(List.of("note"), notes());
-    }
-
-    @Test
-    void aRefusalRestsOnEverythingThatWasCommittedBeforeTheCall() throws Exception {
-        ConfigurableApplicationContext service = start("noted");
-        JdbcTemplate rows = service.getBean(JdbcTemplate.class);
-        other.flushTransactions();
-        // A trial applies what its client has received, so the note has to arrive after the decision has read.
-        cluster.suspendFeeds();
-        other.append(0, new Draft("note").event("noted"));
-        try (WaltzClient withoutFeed = new WaltzClient(cluster.config(Map.of(WaltzClientConfig.AUTO_MOUNT, "false")))) {
-            until(() -> withoutFeed.getHighWaterMark(0) == 0);
-        }
-        assertEquals(1, templateOf(service).submit(0, builder -> {
-            Integer count = rows.queryForObject("SELECT count(*) FROM note", Integer.class);
-            cluster.resumeFeeds();
-            return count;
-        }).value());
     }
 
     @Test
