@@ -25,11 +25,8 @@ fn entities_have_their_states_and_their_layout() {
 }
 
 #[test]
-fn a_tag_is_a_change_for_as_long_as_an_instance_of_0_1_5_can_run() {
+fn a_tag_is_a_change_only_until_the_upgrade_from_0_1_5_is_finished() {
     for_each_sample([0, 1, 5], async |sample| {
-        if sample.release > [0, 1, 5] {
-            return;
-        }
         let node = sample.start(&[]);
         // A new instance books an amount, and then an event with the account's tag has 500 as its data.
         let book_and_tag = async |cents| {
@@ -44,7 +41,11 @@ fn a_tag_is_a_change_for_as_long_as_an_instance_of_0_1_5_can_run() {
         book_and_tag(1).await;
         finish_upgrade(&node);
         book_and_tag(2).await;
-        assert_eq!(book_and_tag(3).await, [-20, 1, 500, 2]);
+        let expected: &[i64] = match sample.release {
+            [0, 1, 5] => &[-20, 1, 500, 2],
+            _ => &[-20, 1, 2],
+        };
+        assert_eq!(book_and_tag(3).await, expected);
     });
 }
 
@@ -56,6 +57,17 @@ fn an_entity_whose_history_is_trimmed_loads_from_its_snapshot() {
         let without_snapshots = client.entities::<Account>(1).read("cy", |_| ()).await;
         assert!(without_snapshots.is_err(), "the history is trimmed");
         assert_eq!(book(&accounts(&client), "cy", 4).await, [1, 2, 3]);
+    });
+}
+
+#[test]
+fn a_snapshot_without_a_version_serves_other_code_if_the_history_is_trimmed() {
+    for_each_sample([0, 2, 0], async |sample| {
+        let node = sample.start(&[]);
+        let client = client_of(&node, "unversioned").await;
+        let without_snapshots = client.entities::<Account>(1).read("cy", |_| ()).await;
+        assert!(without_snapshots.is_err(), "the history is trimmed");
+        assert_eq!(book(&client.entities(1).with_snapshots(), "cy", 4).await, [1, 2, 3]);
     });
 }
 

@@ -42,7 +42,12 @@ fn a_worker_runs_each_unfinished_job_once_and_no_finished_one() {
         assert_eq!((status.backlog, status.parked, status.timers), (2, 1, 1));
         let parked = &status.parked_jobs[0];
         assert_eq!((parked.key.as_deref(), parked.attempts), (Some("bo"), 2));
-        assert_eq!(parked.error, "the card is blocked");
+        // From 0.2.0 on, the log has only Waltz's own words for an error.
+        let error = match sample.release {
+            [0, 1, _] => "the card is blocked",
+            _ => "the handler has failed",
+        };
+        assert!(parked.error.starts_with(error), "{}", parked.error);
         assert_eq!(client.unpark("charge", None, Unpark::Retry).await.unwrap(), 1);
         let (data, id) = complete(&worker).await;
         assert_eq!((data.as_str(), Some(id.as_str())), ("parked", ids["parked"].as_str()));
@@ -69,7 +74,7 @@ fn a_worker_runs_each_unfinished_job_once_and_no_finished_one() {
 }
 
 #[test]
-fn a_running_worker_gets_exact_keys_when_the_upgrade_is_finished() {
+fn a_worker_has_exact_keys_once_the_upgrade_from_0_1_5_is_finished() {
     for_each_sample([0, 1, 5], async |sample| {
         let node = sample.start(&[]);
         let client = client_of(&node, "jobs").await;
@@ -90,10 +95,15 @@ fn a_running_worker_gets_exact_keys_when_the_upgrade_is_finished() {
             let records = client.history(PartitionId(0), &Bookkeeping::query("keyed")).await;
             records.unwrap().transactions.iter().map(|it| it.loaded_bytes().unwrap()[0]).max()
         };
-        assert_eq!(next_key().await, "", "a process of 0.1.5 would disagree with any other key");
-        assert!(newest_format().await < Some(3));
-
-        finish_upgrade(&node);
+        if sample.release == [0, 1, 5] {
+            assert_eq!(
+                next_key().await,
+                "",
+                "a process of 0.1.5 would disagree with any other key"
+            );
+            assert!(newest_format().await < Some(3));
+            finish_upgrade(&node);
+        }
         until(async || newest_format().await == Some(3)).await;
         assert_eq!(next_key().await, "7");
     });

@@ -4,6 +4,7 @@
 #[path = "../old_data/releases/writer/application.rs"]
 mod application;
 mod archives;
+mod box_office;
 mod entities;
 #[path = "../old_data/releases/writer/import.rs"]
 mod import;
@@ -16,4 +17,6 @@ mod nodes;
 mod read_model;
 mod sample;
 mod sql;
+#[path = "../old_data/releases/writer/theatre.rs"]
+mod theatre;
 mod vaults;

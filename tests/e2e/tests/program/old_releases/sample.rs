@@ -82,20 +82,21 @@ impl Sample {
 
     /// Asserts that a node has exactly the transactions that the release has printed.
     pub(super) fn assert_served_by(&self, node: &Node) {
-        for log in ["default", "shop", "jobs", "people", "staff", "accounts"] {
-            for partition in 0..2 {
-                let then = self.json(&format!("feeds/{log}.{partition}"));
-                let now = feed(node, log, partition);
-                assert_eq!(now.len(), then.len(), "the length of {log}/{partition}");
-                for (now, then) in now.iter().zip(&then) {
-                    assert_eq!(&without_interpretation(now), then, "in {log}/{partition}");
-                }
+        for entry in fs::read_dir(self.path("feeds")).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            let (log, partition) = name.split_once('.').unwrap();
+            let then = self.json(&format!("feeds/{name}"));
+            let now = feed(node, log, partition.parse().unwrap());
+            assert_eq!(now.len(), then.len(), "the length of {log}/{partition}");
+            for pair in now.iter().zip(&then) {
+                let [now, then] = <[&Value; 2]>::from(pair).map(without_interpretation);
+                assert_eq!(now, then, "in {log}/{partition}");
             }
         }
     }
 }
 
-/// Leaves out what today's program derives from a transaction of entities, and earlier releases did not print.
+/// Leaves out what the program derives from a transaction of entities, because that may differ between releases.
 fn without_interpretation(transaction: &Value) -> Value {
     let remove = |value: &mut Value, names: [&str; 2]| {
         value.as_object_mut().unwrap().retain(|name, _| !names.contains(&name.as_str()));

@@ -21,6 +21,7 @@ trap clean_up EXIT
 waltz() { "$waltz" "$@"; }
 
 is_since() { printf '%s\n' "$1" "$version" | sort --version-sort --check=quiet; } # VERSION
+if is_since 0.2.0; then export WALTZ_NODE__INIT=true; fi
 
 eventually() { # COMMAND...
   local deadline=$((SECONDS + 60))
@@ -66,8 +67,17 @@ refuses_appends() { ! waltz append --log doomed --partition 0 --data unarchived;
 serve --archive archive --archive-keep all --archive-lag 2s --http 127.0.0.1:7480 --kafka 127.0.0.1:7492
 logs=(shop jobs people staff accounts)
 for log in "${logs[@]}"; do waltz admin log create "$log" --partitions 2; done
-waltz admin log create excluded --partitions 1
-waltz admin log archive excluded --off
+unarchived=(excluded)
+if is_since 0.2.0; then
+  unarchived+=(unversioned)
+  waltz admin log create theatre --partitions 4
+  # This lock has an alias, because its key is the text of an integer.
+  waltz append --log theatre --partition 0 --at none --write-lock row=12 --data closed
+fi
+for log in "${unarchived[@]}"; do
+  waltz admin log create "$log" --partitions 1
+  waltz admin log archive "$log" --off
+done
 waltz admin log create doomed --partitions 1
 
 seq --format 'transfer %g' 0 19 | waltz append --partition 0 --header 7 - >/dev/null
@@ -79,15 +89,18 @@ if is_since 0.1.4; then post '{"data": "named in a header"}' --header 'Idempoten
 "$writer" run
 "$writer" fall-behind
 
-# Only a snapshot remains of the entity in the excluded log.
-next=$(waltz feed --log excluded --partition 0 --event waltz-snapshot --json | jq --raw-output .labels.next)
-waltz admin partition trim --log excluded --partition 0 --to $((next - 1)) --yes --force
+# Only a snapshot remains of the entity in a log without an archive.
+for log in "${unarchived[@]}"; do
+  next=$(waltz feed --log "$log" --partition 0 --event waltz-snapshot --json | jq --raw-output .labels.next)
+  waltz admin partition trim --log "$log" --partition 0 --to $((next - 1)) --yes --force
+done
 
 # The overdue timers and runs have to be overdue by the partitions' time, whatever the date of a later test.
 sleep 4
 for partition in 0 1; do waltz append --log jobs --partition "$partition" --event unrelated --data later; done
 
 for log in default "${logs[@]}"; do record "$log" 2; done
+if is_since 0.2.0; then record theatre 4; fi
 if is_since 0.1.4; then waltz schedule list --log jobs --json >schedules; fi
 eventually archive_is_complete
 waltz backup create --to backup

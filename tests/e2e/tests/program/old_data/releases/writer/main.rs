@@ -2,6 +2,8 @@
 //! It is compiled with the client of a release, and never with today's.
 
 mod application;
+#[cfg(feature = "since-0-2-0")]
+mod box_office;
 #[cfg(feature = "since-0-1-3")]
 mod import;
 mod jobs;
@@ -9,6 +11,8 @@ mod kafka;
 #[cfg(feature = "since-0-1-5")]
 mod read_model;
 mod shop;
+#[cfg(feature = "since-0-2-0")]
+mod theatre;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -17,7 +21,8 @@ use application::{Account, Booked, accounts, book, connect, sqlite};
 use serde_json::{Value, json};
 use shop::Shop;
 use waltz_client::{
-    AppendRequest, Client, NoDatabase, PartitionId, PartitionLocalLock, Query, RequestName,
+    AppendRequest, Client, Entities, NoDatabase, PartitionId, PartitionLocalLock, Query,
+    RequestName,
 };
 use waltz_sql::sqlx::{self, SqlitePool};
 use waltz_sql::{SqlCallbacks, SqlKeyStore, SqlOptions};
@@ -38,6 +43,8 @@ async fn main() {
                 write_entities().await;
                 #[cfg(feature = "since-0-1-5")]
                 run_read_model().await;
+                #[cfg(feature = "since-0-2-0")]
+                box_office::run().await;
                 #[cfg(feature = "since-0-1-3")]
                 jobs::run_schedules().await;
                 jobs::run_worker().await;
@@ -114,6 +121,8 @@ async fn run_shop() {
     until(async || application::applied(&pool).await.len() == 4).await;
     #[cfg(feature = "since-0-1-3")]
     import::import_customers(&client, 4).await;
+    #[cfg(feature = "since-0-2-0")]
+    client.append(FIRST, AppendRequest::new("passed").event("reviewed")).await.unwrap();
     append_orders(&client, 4..6).await;
     until(async || application::applied(&pool).await.len() == 6).await;
     client.close().await;
@@ -156,12 +165,14 @@ async fn write_entities() {
     append_change(r#"{"cents": 40, "note": "from another program"}"#).await;
     entities.repair("ada", unreadable, vec![Booked::new(30)], "a word").await.unwrap();
     book(&entities, "ada", 50).await;
-    write_snapshot(client).await;
-    write_snapshot(client_of("excluded").await).await;
+    write_snapshot(client, accounts).await;
+    write_snapshot(client_of("excluded").await, accounts).await;
+    #[cfg(feature = "since-0-2-0")]
+    write_snapshot(client_of("unversioned").await, |it| it.entities(1).with_snapshots()).await;
 }
 
 /// Gives the account `cy` the entries 1, 2 and 3, and a snapshot before the last one.
-async fn write_snapshot(client: Client) {
+async fn write_snapshot(client: Client, accounts: fn(&Client) -> Entities<Account>) {
     let entities = accounts(&client);
     book(&entities, "cy", 1).await;
     let long =
