@@ -322,7 +322,6 @@ def test_an_older_program_is_told_what_to_write(sqlite, kind):
 
     for apply, options, message in [
         (execute, {}, r"pass `events=\["),
-        (execute, {"skip": "workers"}, "remove the option `skip`"),
         (execute, {"event": "sold"}, "no option 'event'"),
         (execute, {"events": ["waltz-timer"]}, "waltz-timer"),
         ({"sold": execute}, {"events": ["refund"]}, 'no function for the event "refund"'),
@@ -339,9 +338,9 @@ def test_an_older_program_is_told_what_to_write(sqlite, kind):
     [
         ({"EVENTS": ["sold"]}, "OWNED_MODELS"),
         ({"OWNED_MODELS": ["waltz"]}, 'add "EVENTS"'),
-        ({"EVENTS": ["sold"], "OWNED_MODELS": ["waltz"], "SKIP": "workers"}, r'remove WALTZ\["SKIP"\]'),
+        ({"EVENTS": ["sold"], "OWNED_MODELS": ["waltz"], "EVENT": "sold"}, "unknown keys"),
     ],
-    ids=["tables", "events", "skip"],
+    ids=["tables", "events", "unknown"],
 )
 def test_an_older_django_project_does_not_start(setting, message):
     with override_settings(WALTZ={"APPLY": "builtins.print"} | setting):

@@ -128,10 +128,6 @@ def texts(given: Iterable[str]) -> list[str]:
 
 
 def _refuse_unknown(options: Mapping[str, Any]) -> None:
-    if "skip" in options:
-        raise TypeError(
-            "remove the option `skip`: `apply` now gets only the declared `events`, and no records of Waltz"
-        )
     if unknown := options.keys() - DatabaseOptions.__annotations__.keys():
         raise TypeError(f"a database has no option {min(unknown)!r}")
 

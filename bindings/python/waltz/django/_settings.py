@@ -131,8 +131,6 @@ def _unchecked() -> dict[str, Any]:
 
 def _setting() -> dict[str, Any]:
     setting = _unchecked()
-    if "SKIP" in setting:
-        raise ImproperlyConfigured('remove WALTZ["SKIP"]: `apply` now gets only its "EVENTS", and no records of Waltz')
     if unknown := sorted(set(setting) - set(_KEYS)):
         raise ImproperlyConfigured(f"WALTZ has the unknown keys {unknown}; it takes {', '.join(_KEYS)}")
     if "APPLY" not in setting:
