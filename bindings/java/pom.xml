@@ -114,7 +114,9 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version>
-        <configuration><argLine>--enable-native-access=ALL-UNNAMED -Xcheck:jni</argLine></configuration>
+        <configuration>
+          <argLine>--enable-native-access=ALL-UNNAMED -Xcheck:jni -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+        </configuration>
       </plugin>
       <plugin>
         <artifactId>maven-jar-plugin</artifactId><version>3.5.1</version>

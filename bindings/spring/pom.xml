@@ -125,7 +125,9 @@
       </plugin>
       <plugin>
         <artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version>
-        <configuration><argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1</argLine></configuration>
+        <configuration>
+          <argLine>--enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+        </configuration>
         <executions>
           <execution>
             <id>default-test</id>

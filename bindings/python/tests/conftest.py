@@ -15,6 +15,21 @@ import waltz
 from waltz.testing import TestCluster
 from waltz_testkit.nodes import Node
 
+from .runs import IS_LONG, of_short_run
+
+
+def pytest_collection_modifyitems(items):
+    if not IS_LONG:
+        items[:] = of_short_run(items)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport():
+    """Some tests log lone surrogates, which pytest-xdist can't send to its main process."""
+    report = yield
+    report.sections = [(title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections]
+    return report
+
 
 @pytest.fixture
 def cluster():

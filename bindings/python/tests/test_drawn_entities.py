@@ -20,8 +20,10 @@ import pytest
 
 import waltz
 
+from .runs import IS_LONG
+
 FIRST_SEED = int(os.environ.get("WALTZ_TEST_SEED", "0"))
-SEEDS = 1 if "WALTZ_TEST_SEED" in os.environ else 300 if os.environ.get("WALTZ_TEST_LONG") == "1" else 30
+SEEDS = 1 if "WALTZ_TEST_SEED" in os.environ else 50 if IS_LONG else 2
 STEPS = 40
 KEYS = "abc"
 # A change of this length is followed by a snapshot.

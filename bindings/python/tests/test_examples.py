@@ -10,8 +10,9 @@ from typing import NamedTuple
 
 import pytest
 
+from .runs import IS_LONG
+
 EXAMPLES = Path(__file__).parents[3] / "examples"
-IS_LONG = os.environ.get("WALTZ_TEST_LONG") == "1"
 COMMANDS = {"billing": "manage.py test --noinput", "wallet": "-m pytest -q --tb=short -p anyio.pytest_plugin"}
 
 Edit = tuple[str, str, str]
@@ -133,8 +134,6 @@ WALLET = {
 }
 
 MISTAKES = {"billing": BILLING, "wallet": WALLET}
-ALL = [(example, name) for example in MISTAKES for name in MESSAGES]
-FEW = [("billing", "wrong-key"), ("wallet", "generated-id")]
 
 
 def run_tests(example: str, folder: Path, edits: list[Edit], *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -158,7 +157,9 @@ def test_the_tests_of_the_wallet_pass(tmp_path: Path) -> None:
     assert run_tests("wallet", tmp_path, [], "-k", "" if IS_LONG else "overdrawn or erased").returncode == 0
 
 
-@pytest.mark.parametrize(("example", "name"), ALL if IS_LONG else FEW)
+@pytest.mark.long
+@pytest.mark.parametrize("name", MESSAGES)
+@pytest.mark.parametrize("example", MISTAKES)
 def test_a_planted_mistake_is_named(example: str, name: str, tmp_path: Path) -> None:
     test, edits = MISTAKES[example][name]
     ran = run_tests(example, tmp_path, edits, "-k", test)

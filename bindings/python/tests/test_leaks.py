@@ -17,8 +17,6 @@ ROUNDS = 300
 # Whatever stayed of each decision would take at least this.
 BYTES_OF_EACH = 64
 
-long_only = pytest.mark.skipif(os.environ.get("WALTZ_TEST_LONG") != "1", reason="it runs with WALTZ_TEST_LONG=1")
-
 
 def held():
     gc.collect()
@@ -44,7 +42,7 @@ class Stuck(waltz.Callbacks):
         return waltz.END if partition == 0 else None
 
 
-@long_only
+@pytest.mark.long
 def test_decisions_of_threads(cluster):
     def one_round():
         for _ in range(AT_ONCE):
@@ -55,7 +53,7 @@ def test_decisions_of_threads(cluster):
         assert_nothing_stays(one_round)
 
 
-@long_only
+@pytest.mark.long
 def test_decisions_of_tasks_that_throw_time_out_or_are_cancelled(cluster):
     async def cancel_itself(_):
         asyncio.current_task().cancel()

@@ -129,6 +129,7 @@ def test_a_number_and_its_text_conflict(client, first, second):
         client.append(0, "y", write_locks=[Lock("account", second)], at=waltz.NOTHING)
 
 
+@pytest.mark.long
 def test_a_key_is_created_once_at_any_length_of_the_log(client):
     client.append(0, "x", write_locks=[ACCOUNT], at=waltz.NOTHING)
     for _ in range(40):

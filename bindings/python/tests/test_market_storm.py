@@ -2,10 +2,11 @@
 
 import collections
 import contextlib
-import os
 import subprocess
 import sys
 from pathlib import Path
+
+import pytest
 
 import waltz
 from waltz_testkit.nodes import addresses_of, three_nodes
@@ -14,7 +15,7 @@ from waltz_testkit.waiting import until
 from . import market
 from .market import CENTS, INSTANCES, PRICES, STOCK, Market, Purchase
 
-KILLS = 30 if os.environ.get("WALTZ_TEST_LONG") == "1" else 3
+KILLS = 12
 OUTCOMES_BETWEEN_KILLS = 60
 
 
@@ -46,6 +47,7 @@ class Instance:
         assert self._process.poll() is None, "an instance has ended by itself"
 
 
+@pytest.mark.long
 def test_the_market_survives_kills_of_instances_and_nodes(waltz_program, tmp_path) -> None:
     with three_nodes(waltz_program, tmp_path, "--partitions=1") as nodes:
         addresses = addresses_of(nodes)

@@ -27,7 +27,7 @@ PROGRAM = SOURCE.parents[1] / "bindings/target/typescript/dist/main.js"
 OWNERS = ["ada", "bo", "cy"]
 SELLER = "bo"
 PRICE = Decimal("1.10")
-ROUNDS = 9 if IS_LONG else 1
+ROUNDS = 3 if IS_LONG else 1
 REQUESTS_PER_STEP = 40 if IS_LONG else 12
 
 

@@ -24,7 +24,7 @@ STOCK = 10**6
 DEPOSIT = Decimal("7.07")
 CARDS = ["good", "flaky", None, "good", "declined", "good", "broken"]
 SHOPPERS = 8
-PURCHASES_PER_STEP = 60 if IS_LONG else 14
+PURCHASES_PER_STEP = 60
 ROWS = "SELECT * FROM orders ORDER BY id"
 REBUILD = "from marketplace import service as it; it.create_tables(); it.service.replay()"
 
@@ -103,7 +103,8 @@ class Load:
             purchase.status = answer["status"]
 
 
-@pytest.mark.parametrize("skips_first_step", [False, True] if IS_LONG else [False])
+@pytest.mark.skipif(not IS_LONG, reason="it runs with WALTZ_TEST_LONG=1")
+@pytest.mark.parametrize("skips_first_step", [False, True])
 def test_a_deployment_with_kills_loses_nothing(tmp_path: Path, provider: Provider, skips_first_step: bool) -> None:
     """Without its first step, a deployment has old instances that meet changes which they can't read."""
     with deploy(tmp_path) as site:
@@ -118,11 +119,11 @@ def test_a_deployment_with_kills_loses_nothing(tmp_path: Path, provider: Provide
             load.step()
             site.sql("rows", "ALTER TABLE orders ADD COLUMN carrier VARCHAR")
             for release in [writing] if skips_first_step else [reading, writing]:
-                for kill in range(6 if IS_LONG else 2):
+                for kill in range(6):
                     site.start(release)
                     load.step()
                     site.kill_oldest()
-                    if IS_LONG and kill == 3:
+                    if kill == 3:
                         site.node.kill_and_restart()
             load.step()
 

@@ -47,8 +47,8 @@ impl Site {
         for file in &files {
             fs::copy(file, self.folder.join(file.file_name().context("it has a name")?))?;
         }
-        let install = "python3 -m venv python && python/bin/pip install -q --no-index --find-links . \
-            waltz 'psycopg[binary]' rpds-py && javac -cp '*' *.java";
+        let install = "python3 -m venv --without-pip python && pip --python python install -q \
+            --no-compile --no-index --find-links . waltz 'psycopg[binary]' rpds-py && javac -cp '*' *.java";
         let mut shell = Command::new("sh");
         let status = shell.args(["-c", install]).current_dir(&self.folder).status().await?;
         ensure!(status.success(), "{install} fails");

@@ -25,7 +25,7 @@ fn program() -> PathBuf {
     std::env::var_os("WALTZ_TEST_PROGRAM").expect("bindings/test names the program").into()
 }
 
-/// Whether this is a long run, with more kills. `bindings/test` asks for one, unless it is given `--short`.
+/// Whether this is a long run, with more tests and kills. `bindings/test` asks for one, unless it is given `--short`.
 fn is_long() -> bool {
     std::env::var_os("WALTZ_TEST_LONG").is_some_and(|value| value == "1")
 }
@@ -56,10 +56,13 @@ impl Database {
     }
 }
 
-async fn run_suite(mut command: Command) -> anyhow::Result<()> {
-    let postgres = Database::start(Kind::Postgres)?;
+/// Runs a suite with one MariaDB, and one PostgreSQL for each of its processes.
+async fn run_suite(mut command: Command, processes: usize) -> anyhow::Result<()> {
+    let postgres = (0..processes).map(|_| Database::start(Kind::Postgres));
+    let postgres = postgres.collect::<anyhow::Result<Vec<_>>>()?;
+    let urls: Vec<_> = postgres.iter().map(|database| database.url.as_str()).collect();
     let mariadb = Database::start(Kind::MariaDb)?;
-    command.env("WALTZ_TEST_POSTGRES", &postgres.url).env("WALTZ_TEST_MARIADB", &mariadb.url);
+    command.env("WALTZ_TEST_POSTGRES", urls.join(" ")).env("WALTZ_TEST_MARIADB", &mariadb.url);
     run(command).await
 }
 
@@ -77,26 +80,30 @@ fn surefire(project: &str, executions: &[&str]) -> Command {
     maven
 }
 
-/// Tests start in the order of their names. This one takes about as long as all others together, so it comes first.
+/// Tests start in the order of their names. This one takes longest, so it comes first.
 #[tokio::test]
 #[ignore = "needs a wheel"]
 async fn python_passes_its_tests() -> anyhow::Result<()> {
+    // Many tests wait for a timeout or a server, so there are more processes than CI has cores.
+    let processes = 4;
     let mut pytest = Command::new("pytest");
-    pytest.args(["--quiet", "-rs"]).current_dir(root().join("bindings/python"));
-    run_suite(pytest).await
+    pytest.args(["--quiet", "-rfs"]).current_dir(root().join("bindings/python"));
+    pytest.args(["--dist=worksteal", &format!("--numprocesses={processes}")]);
+    run_suite(pytest, processes).await
 }
 
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_java_pass() -> anyhow::Result<()> {
-    run_suite(surefire("bindings/java", &["default-test"])).await
+    run_suite(surefire("bindings/java", &["default-test"]), 1).await
 }
 
 #[tokio::test]
 #[ignore = "needs Maven"]
 async fn the_tests_of_spring_pass() -> anyhow::Result<()> {
-    let executions = ["default-test", "with-spring-boot-3", "without-optional-dependencies"];
-    run_suite(surefire("bindings/spring", &executions)).await
+    let mut executions = vec!["default-test", "without-optional-dependencies"];
+    executions.extend(is_long().then_some("with-spring-boot-3"));
+    run_suite(surefire("bindings/spring", &executions), 1).await
 }
 
 #[tokio::test]

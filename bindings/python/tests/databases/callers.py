@@ -1,7 +1,6 @@
 """What the tests of correct services share: concurrent callers, JSON events, and the choice of a database."""
 
 import json
-import os
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -13,13 +12,10 @@ import pytest
 
 import waltz
 
-KINDS = ("sqlite", "postgres", "mariadb")
-
 
 def on(kind: str) -> pytest.MarkDecorator:
-    """Runs a test on this kind of database, and in a long run on all kinds."""
-    kinds = KINDS if os.environ.get("WALTZ_TEST_LONG") == "1" else [kind]
-    return pytest.mark.parametrize("store", kinds, indirect=True)
+    """Runs a test on this kind of database."""
+    return pytest.mark.parametrize("store", [kind], indirect=True)
 
 
 def found(pattern: str) -> AbstractContextManager[object]:

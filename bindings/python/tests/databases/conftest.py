@@ -1,4 +1,8 @@
-"""Empty databases: SQLite, and the servers that WALTZ_TEST_POSTGRES and WALTZ_TEST_MARIADB name."""
+"""Empty databases: SQLite, and the servers that WALTZ_TEST_POSTGRES and WALTZ_TEST_MARIADB name.
+
+Waltz reacts to every change of PostgreSQL's catalog, so each process of pytest-xdist needs a server of its own.
+WALTZ_TEST_POSTGRES then has one URL for each process, separated by spaces.
+"""
 
 import contextlib
 import os
@@ -71,12 +75,14 @@ def forget_owned_tables(monkeypatch):
 
 @pytest.fixture
 def new_store(tmp_path):
+    process = int(os.environ.get("PYTEST_XDIST_WORKER", "0").removeprefix("gw"))
+
     def create(kind):
         name = f"test_{uuid.uuid4().hex}"
         if kind == "sqlite":
             return Store(kind, str(tmp_path / name))
-        url = os.environ.get(f"WALTZ_TEST_{kind.upper()}") or pytest.skip("no server is named")
-        store = Store(kind, name, urlsplit(url))
+        urls = os.environ.get(f"WALTZ_TEST_{kind.upper()}", "").split() or pytest.skip("no server is named")
+        store = Store(kind, name, urlsplit(urls[process if kind == "postgres" else 0]))
         if kind == "postgres":
             store.execute(f"CREATE SCHEMA {name}")
         else:

@@ -70,6 +70,7 @@ def test_a_session_that_has_cached_its_definitions_searches_no_catalog(postgres,
     assert sessions.count(SEARCH) == 0
 
 
+@pytest.mark.long
 def test_the_catalog_query_of_a_shared_trial_does_not_start_a_search(sessions, cluster):
     def share_trials():
         threads = [threading.Thread(target=client.submit, args=(0, lambda it: it.append("a"))) for _ in range(8)]

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import contextvars
-import os
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -21,15 +20,11 @@ FIXTURE = "INSERT INTO wallets VALUES (7, 100)"
 BALANCE = "SELECT cents FROM wallets"
 WITHDRAWAL = "UPDATE wallets SET cents = cents - 100"
 GENERATED = {"sqlite": "INTEGER", "postgres": "SERIAL", "mariadb": "INTEGER AUTO_INCREMENT"}
-LAYERS = POSTGRES + MARIADB + SQLITE
-# A short run has every layer once, with and without trials in turn.
-CASES = [(*layer, (False, True)[index % 2]) for index, layer in enumerate(LAYERS)]
-if os.environ.get("WALTZ_TEST_LONG") == "1":
-    CASES = [(*layer, trials) for layer in LAYERS for trials in (False, True)]
 
 
 @pytest.mark.parametrize("is_correct", [True, False])
-@pytest.mark.parametrize(("name", "kind", "trials"), CASES)
+@pytest.mark.parametrize("trials", [False, True])
+@pytest.mark.parametrize(("name", "kind"), POSTGRES + MARIADB + SQLITE)
 def test_only_mistakes_are_reported_and_the_rows_stay(
     new_store: Callable[[str], Store], new_layer: Any, name: str, kind: str, trials: bool, is_correct: bool
 ) -> None:

@@ -5,6 +5,7 @@ from datetime import date, timedelta
 from functools import partial
 from typing import Any
 
+import pytest
 from django.db import models
 from django.db.models import F
 from django.utils import timezone
@@ -22,6 +23,7 @@ class Rental(Model):
 
 
 @on("postgres")
+@pytest.mark.long
 def test_a_due_date_from_today(store: Store) -> None:
     def apply(_: str, data: Any) -> None:
         Rental.objects.create(id=data["weeks"], due=date.today() + timedelta(weeks=data["weeks"]))
@@ -58,6 +60,7 @@ class Page(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_auto_now(store: Store) -> None:
     with found("column changed.*reads the clock"), checked(store, lambda _, data: Page(**data).save(), Page):
         record("saved", slug="home")
@@ -69,6 +72,7 @@ class Receipt(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_a_key_with_a_random_default(store: Store) -> None:
     with found("services_receipt.*random value"), checked(store, lambda _, data: Receipt(**data).save(), Receipt):
         record("paid", cents=5)
@@ -103,6 +107,7 @@ class Trial(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_a_trial_that_ends_at_midnight_some_days_from_now(store: Store) -> None:
     def apply(_: str, data: Any) -> None:
         midnight = timezone.now().replace(hour=0, minute=0, second=0, microsecond=0)
@@ -123,6 +128,7 @@ class Approval(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_a_foreign_key_to_the_table_of_users(store: Store) -> None:
     def apply(_: str, data: Any) -> None:
         Approval.objects.create(id=data["id"], by_id=data["by"])
@@ -137,6 +143,7 @@ class Subscriber(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_a_lock_that_distinguishes_case_while_the_query_does_not(store: Store) -> None:
     def subscribe(email: str, decision: Decision) -> None:
         if not Subscriber.objects.filter(email__iexact=email).exists():
@@ -154,6 +161,7 @@ class Waiting(Model):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_the_next_in_a_queue_may_cancel_without_a_lock(store: Store) -> None:
     def apply(event: str, data: Any) -> None:
         if event == "joined":

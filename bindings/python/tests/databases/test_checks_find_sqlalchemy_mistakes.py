@@ -4,6 +4,7 @@ from datetime import date, datetime, timedelta
 from functools import partial
 from typing import Any
 
+import pytest
 from sqlalchemy import func, select
 from sqlalchemy.orm import Mapped, Session, mapped_column
 
@@ -21,6 +22,7 @@ class Offer(Base):
 
 
 @on("mariadb")
+@pytest.mark.long
 def test_an_expiry_date_from_today(store: Store) -> None:
     def apply(_: str, data: Any, session: Session) -> None:
         session.add(Offer(weeks=data["weeks"], expires=date.today() + timedelta(weeks=data["weeks"])))
@@ -59,6 +61,7 @@ class Comment(Base):
 
 
 @on("postgres")
+@pytest.mark.long
 def test_a_time_from_a_server_default(store: Store) -> None:
     service = checked(store, lambda _, data, session: session.add(Comment(**data)), "comments")
     with found("column posted.*reads the clock"), service as callers:
@@ -88,6 +91,7 @@ class Doctor(Base):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_write_skew_with_a_lock_on_the_own_row(store: Store) -> None:
     def apply(_: str, data: Any, session: Session) -> None:
         session.get_one(Doctor, data["name"]).is_on_call = False
@@ -109,6 +113,7 @@ class Meeting(Base):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_overlapping_intervals_with_a_lock_on_their_start(store: Store) -> None:
     def book(begins: int, ends: int, decision: Decision, session: Session) -> None:
         if not session.scalars(select(Meeting).where(Meeting.begins < ends, Meeting.ends > begins)).first():
@@ -127,6 +132,7 @@ class Parcel(Base):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_a_running_number_across_partitions(store: Store) -> None:
     def apply(_: str, data: Any, session: Session) -> None:
         session.add(Parcel(code=data["code"], number=session.scalars(select(func.count(Parcel.code))).one() + 1))
@@ -143,6 +149,7 @@ class Shelf(Base):
 
 
 @on("sqlite")
+@pytest.mark.long
 def test_an_absolute_stock_level_against_a_delivery_without_a_lock(store: Store) -> None:
     def apply(event: str, data: Any, session: Session) -> None:
         shelf = session.get_one(Shelf, data["item"])

@@ -23,6 +23,8 @@ from .checked_django import Model, checked, record, submit
 from .conftest import Store
 from .layers import configure_django, owning_in_django
 
+pytestmark = pytest.mark.long
+
 
 class Purse(Model):
     owner = models.CharField(primary_key=True, max_length=20)

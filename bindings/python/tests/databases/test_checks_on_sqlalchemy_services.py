@@ -5,6 +5,7 @@ from datetime import date, datetime, timedelta
 from functools import partial
 from typing import Any
 
+import pytest
 from sqlalchemy import Column, ForeignKey, Integer, Table, UniqueConstraint, func, select
 from sqlalchemy.orm import Mapped, Session, mapped_column, relationship
 
@@ -13,6 +14,8 @@ from waltz import Decision, Lock
 from .callers import append, on
 from .checked_sqlalchemy import Base, checked
 from .conftest import Store
+
+pytestmark = pytest.mark.long
 
 
 class Depot(Base):

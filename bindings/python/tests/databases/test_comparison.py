@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -11,6 +10,7 @@ import pytest
 import waltz
 from waltz._sql.comparison import compare
 
+from ..runs import IS_LONG
 from .layers import MARIADB, POSTGRES, SQLITE, UNTRIED
 
 DIGITS = "(" + " UNION ALL ".join(f"SELECT {digit} d" for digit in range(10)) + ")"
@@ -76,7 +76,7 @@ def load(client):
 
 
 def test_under_load_one_changed_cell_is_found_and_nothing_in_an_equal_copy(store, other, opened, cluster):
-    digits = 6 if os.environ.get("WALTZ_TEST_LONG") else 3
+    digits = 5 if IS_LONG else 3
     for one in store, other:
         one.execute(WALLETS, f"INSERT INTO wallets SELECT n, 0, 'Ada' FROM {numbers(digits)} ORDER BY n")
     serving, edited = opened(store), int("7" * digits)

@@ -180,6 +180,7 @@ def contents(store):
     return [store.execute(f"SELECT * FROM bank_{table} ORDER BY id") for table in ("account", "customer", "order")]
 
 
+@pytest.mark.long
 def test_a_service_moves_to_waltz_and_replaces_its_read_model(load, new_store, waltz_program, tmp_path):
     stores = {alias: new_store("postgres") for alias in ("default", "check", "keys")}
     tables, check = stores["default"], stores["check"]

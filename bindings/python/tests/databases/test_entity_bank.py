@@ -2,11 +2,12 @@
 
 import collections
 import contextlib
-import os
 import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+
+import pytest
 
 import waltz
 from waltz_testkit.nodes import addresses_of, three_nodes
@@ -15,7 +16,9 @@ from waltz_testkit.waiting import until
 from . import entity_bank
 from .entity_bank import ACCOUNTS, OPENING_CENTS, Account
 
-KILLS = 12 if os.environ.get("WALTZ_TEST_LONG") == "1" else 3
+pytestmark = pytest.mark.long
+
+KILLS = 12
 TRANSFERS_BETWEEN_KILLS = 40
 
 

@@ -115,6 +115,7 @@ def test_a_reset_of_a_warm_session_repeats_only_the_opening(postgres, sessions, 
     assert postgres.execute(ROWS) == [(id,) for id in range(2 * WARM_UP + 1)]
 
 
+@pytest.mark.long
 def test_statements_stay_prepared_while_a_pool_replaces_its_connections(postgres, sessions):
     with started(sessions) as database:
         for _ in range(4):

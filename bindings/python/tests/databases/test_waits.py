@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +13,7 @@ import sqlalchemy
 import waltz
 import waltz.sqlalchemy
 
+from ..runs import IS_LONG
 from .layers import MARIADB, POSTGRES, UNTRIED, owning_in_django
 from .relay import Relay
 
@@ -25,7 +25,7 @@ def layers(chosen):
 
 
 def few_unless_long(*few):
-    return layers(POSTGRES + MARIADB if os.environ.get("WALTZ_TEST_LONG") else few)
+    return layers(POSTGRES + MARIADB if IS_LONG else few)
 
 
 @pytest.fixture
@@ -199,7 +199,7 @@ def test_a_decision_without_a_timeout_gets_a_new_connection(layer, relay):
     assert layer.submit(reading(layer, "SELECT 1")).value == [(1,)]
 
 
-@pytest.mark.skipif(not os.environ.get("WALTZ_TEST_LONG"), reason="it needs WALTZ_TEST_LONG")
+@pytest.mark.long
 @layers([("django", "postgres"), ("django", "mariadb")])
 def test_a_long_statement_of_a_hook_is_not_abandoned(layer, store, transactions):
     finished = []

@@ -9,6 +9,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.condition.EnabledIfEnvironmentVariable;
 import org.springframework.beans.factory.annotation.Autowired;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.SpringBootTest;
@@ -35,6 +36,7 @@ import waltz.spring.test.WithTestCluster;
 @WithTestCluster
 @WithChecks
 @DirtiesContext
+@EnabledIfEnvironmentVariable(named = "WALTZ_TEST_LONG", matches = "1")
 class ServicesTest {
     @Autowired WaltzTemplate waltz;
     @Autowired TestChecks checks;

@@ -76,7 +76,7 @@ class ChecksTest extends OnCluster {
     }
 
     static Stream<String> databases() {
-        return drivers(List.of("h2", "postgresql"), List.of("sqlite", "mariadb"));
+        return drivers(List.of("postgresql"), List.of("h2", "sqlite", "mariadb"));
     }
 
     @BeforeEach

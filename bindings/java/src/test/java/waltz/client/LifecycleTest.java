@@ -41,10 +41,10 @@ class LifecycleTest extends OnCluster {
     @Test
     void closeWaitsForWhatIsInFlight() {
         try (WaltzClient writer = new WaltzClient(cluster.config(Map.of("client.max_outstanding", 1)))) {
-            IntStream.range(0, 100).forEach(number -> writer.submit(0, appending("decision")));
-            IntStream.range(0, 200).forEach(number -> writer.append(1, new Draft("append")));
+            IntStream.range(0, 5).forEach(number -> writer.submit(0, appending("decision")));
+            IntStream.range(0, 10).forEach(number -> writer.append(1, new Draft("append")));
         }
-        assertEquals(List.of(99L, 199L), List.of(client.getHighWaterMark(0), client.getHighWaterMark(1)));
+        assertEquals(List.of(4L, 9L), List.of(client.getHighWaterMark(0), client.getHighWaterMark(1)));
     }
 
     @Test

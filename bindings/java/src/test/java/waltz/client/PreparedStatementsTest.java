@@ -94,6 +94,9 @@ class PreparedStatementsTest extends OnDatabaseServer {
 
     @Test
     void eachTransactionIsAppliedOnceWhenPreparedStatementsVanish() throws SQLException {
+        if (!driverOptions.isEmpty()) {
+            assumeLongRun();
+        }
         execute(CREATE_FORGET);
         deposit(WARM_UP);
         checkThatDepositIsPrepared();
