@@ -1,14 +1,16 @@
-"""Runs every scenario against every driver: on one of its databases, or with WALTZ_TEST_LONG=1 on all of them."""
+"""Runs each scenario on some pairs of a driver and a database. README.md says how they are chosen."""
 
 import contextlib
 import os
+import random
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterator
 from typing import cast
 
 import pytest
 from harness.databases import Database, MySql, Postgres, Sqlite
 from harness.deployment import Deployment, Options, Processes
-from harness.drivers import DRIVERS, Driver
+from harness.drivers import DRIVERS, SHORT_RUN, Driver
 from harness.scenario import Scenario
 from harness.waiting import IS_LONG
 
@@ -16,34 +18,45 @@ from harness.waiting import IS_LONG
 os.environ["SSL_CERT_FILE"] = os.devnull
 
 _HAS_FAILED = pytest.StashKey[bool]()
+_PAIRS_PER_SCENARIO = int(os.environ.get("WALTZ_TEST_PAIRS", 2 if IS_LONG else 1))
 _MATRIX = [
-    pytest.param(
-        (driver, dialect), id=f"{driver.name}-{dialect}", marks=pytest.mark.xdist_group(f"{driver.name}-{dialect}")
-    )
+    pytest.param((driver, dialect), id=name, marks=pytest.mark.xdist_group(name))
     for driver in DRIVERS
     for dialect in driver.dialects
+    if (name := f"{driver.name}-{dialect}") in SHORT_RUN or IS_LONG
 ]
 
 
-def _applies(item: pytest.Function) -> bool:
-    # The generated test has no drivers.
+def _pair(item: pytest.Function) -> tuple[Driver, str] | None:
+    """The generated test has none."""
     if "deployment" not in item.fixturenames:
-        return True
-    driver, dialect = cast(tuple[Driver, str], item.callspec.getparam("deployment"))
-    if any(dialect not in mark.args for mark in item.iter_markers("only_on")):
-        return False
-    if IS_LONG:
-        return True
-    if item.get_closest_marker("long"):
-        return False
-    if item.get_closest_marker("variant"):
-        return driver == next(first for first in DRIVERS if _short_run_dialect(first) == dialect)
-    return dialect in [_short_run_dialect(driver), *(mark.args[0] for mark in item.iter_markers("always_on"))]
+        return None
+    return cast(tuple[Driver, str], item.callspec.getparam("deployment"))
 
 
-def _short_run_dialect(driver: Driver) -> str:
-    """In a short run, the drivers take their databases in turn."""
-    return driver.dialects[DRIVERS.index(driver) % len(driver.dialects)]
+def _applies(item: pytest.Function) -> bool:
+    if not IS_LONG and item.get_closest_marker("long"):
+        return False
+    if not (pair := _pair(item)):
+        return True
+    driver, dialect = pair
+    has_dialect = all(dialect in mark.args for mark in item.iter_markers("only_on"))
+    return has_dialect and all(getattr(driver, mark.args[0]) for mark in item.iter_markers("only_with"))
+
+
+def _surplus(items: list[pytest.Function]) -> set[pytest.Function]:
+    """The runs of scenarios beyond their share of pairs. The choice depends only on a scenario's name and its pairs."""
+    runs = defaultdict[str, list[pytest.Function]](list)
+    for item in items:
+        if (pair := _pair(item)) and not item.get_closest_marker("every_pair"):
+            driver, dialect = pair
+            runs[item.name.replace(f"{driver.name}-{dialect}", "")].append(item)
+    surplus: set[pytest.Function] = set()
+    for scenario, candidates in runs.items():
+        candidates.sort(key=lambda item: item.name)
+        random.Random(scenario).shuffle(candidates)
+        surplus.update(candidates[_PAIRS_PER_SCENARIO:])
+    return surplus
 
 
 def _has_trials(item: pytest.Item) -> bool:
@@ -57,10 +70,14 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         )
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> Generator[None]:
     # Turning trials on restarts the instances, so those scenarios come last. Pytest then groups by deployment.
     items[:] = sorted(filter(_applies, items), key=_has_trials)
+    yield
+    # Pytest has applied `-k` by now, so a pair that is selected alone gets all scenarios.
+    surplus = _surplus(items)
+    items[:] = [item for item in items if item not in surplus]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -20,6 +20,7 @@ from .lookups import Lookup
 
 pytestmark = pytest.mark.xdist_group("definitions")
 
+_KINDS = list(DEFINITIONS)[:: 1 if IS_LONG else 8]
 _WARM_UP = 40
 """After this many transactions, a session has cached the definitions and plans of the lookup and of Waltz."""
 
@@ -47,7 +48,7 @@ def look_up(session: Any, lookup: Lookup) -> int:
     return int(session.execute(f"SELECT {lookup.factor()}").fetchone()[0])
 
 
-@pytest.mark.parametrize("kind", DEFINITIONS)
+@pytest.mark.parametrize("kind", _KINDS)
 def test_only_a_snapshot_from_before_the_migration_fails_the_lookup(engine: Engine, kind: str) -> None:
     """This tests the entry, without Waltz."""
     lookup, preparing = prepare(engine, kind), Instance(has_other_driver_settings=True)
@@ -68,7 +69,7 @@ def database(engine: Engine, apply: Callable[[waltz.Transaction, waltz.Statement
 
 
 @pytest.mark.parametrize("warm_up", [0, _WARM_UP] if IS_LONG else [_WARM_UP])
-@pytest.mark.parametrize("kind", [kind for kind in DEFINITIONS if not Lookup(kind).writes])
+@pytest.mark.parametrize("kind", [kind for kind in _KINDS if not Lookup(kind).writes])
 def test_a_decision_is_right_or_refused(engine: Engine, kind: str, warm_up: int) -> None:
     lookup = prepare(engine, kind)
 
@@ -90,7 +91,7 @@ def test_a_decision_is_right_or_refused(engine: Engine, kind: str, warm_up: int)
 
 
 @pytest.mark.parametrize("warm_up", [0, _WARM_UP] if IS_LONG else [0])
-@pytest.mark.parametrize("kind", DEFINITIONS)
+@pytest.mark.parametrize("kind", _KINDS)
 def test_an_apply_commits_the_right_value(engine: Engine, kind: str, warm_up: int) -> None:
     lookup = prepare(engine, kind)
     found: dict[int, int] = {}

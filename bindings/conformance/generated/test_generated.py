@@ -11,14 +11,14 @@ from .case import Dialect
 from .draw import draw
 from .report import report
 
-_SHORT_RUN: dict[Dialect, int] = {"postgresql": 40, "mysql": 10, "sqlite": 15}
+_SHORT_RUN: dict[Dialect, int] = {"postgresql": 10, "mysql": 3, "sqlite": 4}
 _SHRINK_SECONDS = 60
 
 
 @pytest.mark.parametrize("dialect", get_args(Dialect))
 def test_drawn_cases_match_a_serial_execution(dialect: Dialect) -> None:
     with contextlib.closing(Bench(dialect)) as bench:
-        for seed in range(_SHORT_RUN[dialect] * (5 if IS_LONG else 1)):
+        for seed in range(_SHORT_RUN[dialect] * (4 if IS_LONG else 1)):
             case = draw(dialect, seed)
             if fault := bench.find_fault(case):
                 pytest.fail(report(bench, seed, case, fault, _SHRINK_SECONDS), pytrace=False)

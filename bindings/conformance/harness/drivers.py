@@ -33,6 +33,12 @@ class Driver:
     """Those of `hooks` that run after the database transaction."""
     reads: tuple[str, ...] = ()
     """Which of the optional verbs `cursor`, `copy` and `call` its API offers to a decision."""
+    calls_procedures: bool = False
+    """The guard refuses `CALL`, and only JDBC has an escape for it."""
+
+    @property
+    def needs_session(self) -> bool:
+        return self.pgbouncer_mode == "session"
 
 
 def _python(
@@ -54,7 +60,9 @@ def _java(name: str, dialects: tuple[str, ...], main: str, *arguments: str, hook
     classpath = os.environ.get("WALTZ_TEST_CLASSPATH", f"{built}/classes:{built}/dependency/*")
     options = "--enable-native-access=ALL-UNNAMED", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m"
     command = "java", *options, "-cp", classpath, f"conformance.{main}", *arguments
-    return Driver(name, command, dialects, reuses_process=True, hooks=hooks, reads=("cursor", "call"))
+    return Driver(
+        name, command, dialects, reuses_process=True, hooks=hooks, reads=("cursor", "call"), calls_procedures=True
+    )
 
 
 DRIVERS = [
@@ -88,3 +96,13 @@ DRIVERS = [
     _java("spring_template", _ALL, "SpringConsumer", "template", hooks=_SPRING_HOOKS),
     _java("spring_jpa", _SERVERS, "SpringConsumer", "jpa", hooks=_SPRING_HOOKS),
 ]
+
+SHORT_RUN = (
+    "sqlx-postgresql",
+    "psycopg-postgresql",
+    "sqlalchemy_async-sqlite",
+    "django-mysql",
+    "jdbc-mysql",
+    "spring_jpa-postgresql",
+)
+"""The pairs of a driver and a database in a short run: each language, each framework and each database."""

@@ -8,10 +8,10 @@ from harness.steps import Step, sql, wait
 
 
 @pytest.mark.parametrize("batch_size", [1, 3, 12])
+@pytest.mark.only_with("hooks")
+@pytest.mark.every_pair
 def test_hooks_write_the_same_rows_in_batches_of_any_size(scenario: Scenario, batch_size: int) -> None:
     """A hook that runs at the end of a batch, and not after its own transaction, counts the rows of later ones."""
-    if not scenario.driver.hooks:
-        pytest.skip("this driver has no hooks")
     hooks = itertools.cycle(hook for hook in scenario.driver.hooks if hook not in scenario.driver.after_commit_hooks)
     for first in range(0, 12, batch_size):
         for id, hook in zip(range(first, first + batch_size), hooks, strict=False):
@@ -24,9 +24,9 @@ def test_hooks_write_the_same_rows_in_batches_of_any_size(scenario: Scenario, ba
     assert not consumer.events("raised")
 
 
+@pytest.mark.only_with("after_commit_hooks")
+@pytest.mark.every_pair
 def test_after_commit_hooks_run_after_each_new_transaction_and_after_no_old_one(scenario: Scenario) -> None:
-    if not scenario.driver.after_commit_hooks:
-        pytest.skip("this driver has no after-commit hooks that can write")
     for hook in scenario.driver.after_commit_hooks:
         scenario.append_script(Step("hook", hook), notes=[hook])
     consumer, gate = scenario.mount(), scenario.switch()

@@ -19,6 +19,7 @@ DUPLICATE_KEY_ERROR = "(?i)duplicate|unique"
         pytest.param(sql(DUPLICATE_KEY), DUPLICATE_KEY_ERROR, id="statement"),
     ],
 )
+@pytest.mark.every_pair
 def test_a_failure_in_mid_batch_keeps_the_prefix_and_nothing_else(scenario: Scenario, step: Step, reason: str) -> None:
     bug = scenario.switch()
     scenario.append(10)
@@ -69,6 +70,7 @@ def test_a_constraint_that_fails_at_commit_fails_its_own_transaction(scenario: S
 
 @on_servers
 @pytest.mark.parametrize("cut", Cut, ids=lambda cut: cut.name.lower())
+@pytest.mark.every_pair
 def test_a_connection_is_lost_during_commit(scenario: Scenario, cut: Cut) -> None:
     gate = scenario.switch()
     scenario.append(4)

@@ -99,9 +99,10 @@ def test_nested_savepoints_work(scenario: Scenario) -> None:
     scenario.await_all_applied_once()
 
 
+@pytest.mark.only_with("has_raw_connection")
+@pytest.mark.every_pair
 def test_the_commit_method_commits_nothing(scenario: Scenario) -> None:
     """The driver may refuse the call or defer it, but a later failure must still roll everything back."""
-    require_raw_connection(scenario)
     bug = scenario.switch()
     scenario.append(2)
     scenario.append_between_inserts(Step("commit").only_while(bug), Step("fail").only_while(bug))
@@ -115,6 +116,7 @@ def test_the_commit_method_commits_nothing(scenario: Scenario) -> None:
     scenario.await_all_applied_once()
 
 
+@pytest.mark.only_with("has_raw_connection")
 def test_a_commit_past_the_guard_stops_the_partition_until_it_is_repaired(scenario: Scenario) -> None:
     bug = scenario.switch()
     stop_in_transaction_10(scenario, Step("raw_commit").only_while(bug))
@@ -133,12 +135,14 @@ def test_a_commit_past_the_guard_stops_the_partition_until_it_is_repaired(scenar
     scenario.await_all_applied_once()
 
 
+@pytest.mark.only_with("has_raw_connection")
 def test_a_failure_after_a_commit_past_the_guard_is_not_retried(scenario: Scenario) -> None:
     consumer = stop_in_transaction_10(scenario, Step("raw_commit"), Step("fail"))
     assert scenario.rows() == [*scenario.expected_rows(before=10), (10, "before")]
     assert consumer.attempts(0) == 1
 
 
+@pytest.mark.only_with("has_raw_connection")
 def test_a_rollback_past_the_guard_stops_the_partition(scenario: Scenario) -> None:
     bug = scenario.switch()
     stop_in_transaction_10(scenario, Step("raw_rollback").only_while(bug))
@@ -150,15 +154,9 @@ def test_a_rollback_past_the_guard_stops_the_partition(scenario: Scenario) -> No
 
 
 def stop_in_transaction_10(scenario: Scenario, *steps: Step) -> Consumer:
-    require_raw_connection(scenario)
     scenario.append(10)
     scenario.append_between_inserts(*steps)
     scenario.append(9)
     consumer = scenario.mount()
     scenario.await_stop(consumer)
     return consumer
-
-
-def require_raw_connection(scenario: Scenario) -> None:
-    if not scenario.driver.has_raw_connection:
-        pytest.skip("this driver has no commit method, and no way to reach the connection behind the guard")

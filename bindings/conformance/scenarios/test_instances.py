@@ -2,12 +2,14 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from harness.consumer import Consumer
 from harness.scenario import Scenario
 from harness.steps import wait
 from harness.waiting import until
 
 
+@pytest.mark.every_pair
 def test_a_decision_reads_the_state_of_its_mark(scenario: Scenario) -> None:
     gate = scenario.switch()
     scenario.append(3)

@@ -11,7 +11,7 @@ from harness.servers import IS_MARIADB
 from harness.steps import Step, insert, sql
 from harness.waiting import until
 
-pytestmark = [pytest.mark.only_on("postgresql", "mysql"), pytest.mark.always_on("postgresql")]
+pytestmark = pytest.mark.only_on("postgresql", "mysql")
 
 _SCHEMA = "information_schema" if IS_MARIADB else "performance_schema"
 REPORT = {

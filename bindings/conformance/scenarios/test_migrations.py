@@ -18,7 +18,7 @@ from harness.steps import Switch, comment, wait
 from harness.submissions import VALUE, Submission, query
 from harness.waiting import until
 
-pytestmark = [pytest.mark.only_on("postgresql", "mysql"), pytest.mark.always_on("postgresql")]
+pytestmark = pytest.mark.only_on("postgresql", "mysql")
 
 each_migration = pytest.mark.parametrize("kind", list(MIGRATIONS["postgresql"]))
 

@@ -7,7 +7,7 @@ from harness.steps import Switch, comment, sql, wait
 from harness.submissions import VALUE, Submission, query
 from harness.waiting import until
 
-pytestmark = [pytest.mark.only_on("postgresql"), pytest.mark.variant]
+pytestmark = pytest.mark.only_on("postgresql")
 
 READ_CATALOG = "SELECT COUNT(*) FROM information_schema.tables WHERE table_name = 'applied'"
 USE_TEMPORARY_TABLE = (

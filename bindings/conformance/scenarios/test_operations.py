@@ -73,9 +73,8 @@ def test_a_day_of_database_operations(scenario: Scenario) -> None:
 
 
 @pytest.mark.only_on("postgresql")
+@pytest.mark.only_with("needs_session")
 def test_a_driver_that_needs_its_session_refuses_transaction_pooling(scenario: Scenario) -> None:
-    if scenario.driver.pgbouncer_mode == "transaction":
-        pytest.skip("this driver works in PgBouncer's transaction mode")
     with scenario.deployment.behind_pgbouncer("transaction"):
         with pytest.raises(AssertionError, match=r"(?s)the consumer has exited.*transaction mode"):
             scenario.mount()

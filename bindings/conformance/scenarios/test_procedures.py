@@ -4,7 +4,7 @@ import pytest
 from harness.scenario import Scenario
 from harness.steps import Step, insert, sql
 
-pytestmark = pytest.mark.only_on("mysql")
+pytestmark = [pytest.mark.only_on("mysql"), pytest.mark.only_with("calls_procedures")]
 
 INSERT = "INSERT INTO applied (partition_id, transaction_id, note) VALUES (part, id, 'called');"
 FAIL = "SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the procedure fails';"
@@ -12,8 +12,6 @@ FAIL = "SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = 'the procedure fails';"
 
 def call(scenario: Scenario, id: int, body: str) -> Step:
     """Defines a procedure, and returns its call for the transaction with this id."""
-    if scenario.driver.command[0] != "java":
-        pytest.skip("the guard refuses CALL, and only JDBC has an escape for it")
     name = f"procedure_{scenario.partition}_{id}"
     scenario.database.execute(f"DROP PROCEDURE IF EXISTS {name}")
     scenario.database.execute(f"CREATE PROCEDURE {name}(part INTEGER, id BIGINT) BEGIN {body} END")

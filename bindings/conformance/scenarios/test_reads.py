@@ -42,7 +42,7 @@ def sqlite_reads(_: Scenario, balance: str) -> dict[str, list[Read]]:
     return {"pragma": [statement("PRAGMA table_info(counters)"), query(balance)]}
 
 
-@pytest.mark.always_on("postgresql")
+@pytest.mark.every_pair
 @pytest.mark.parametrize(
     "scenario",
     [pytest.param("plain", marks=pytest.mark.long), pytest.param("trials", marks=pytest.mark.with_trials)],
@@ -75,10 +75,9 @@ def test_a_decision_reads_in_every_way_that_its_driver_offers(scenario: Scenario
 
 @pytest.mark.with_trials
 @pytest.mark.only_on("mysql")
+@pytest.mark.only_with("calls_procedures")
 def test_a_tried_decision_cannot_call_a_procedure(scenario: Scenario) -> None:
     """It could commit the trial, which would stop the partition. In a snapshot, there is nothing for it to commit."""
-    if scenario.driver.command[0] != "java":
-        pytest.skip("the guard refuses CALL, and only JDBC has an escape for it")
     scenario.create("PROCEDURE", "read_and_commit()", "BEGIN START TRANSACTION; SELECT -1; COMMIT; END")
     deposit, consumer = scenario.open_account(), scenario.mount()
     before, after = (Submission(name, scenario.partition, [ANY_NUMBER], [deposit]) for name in ("before", "after"))

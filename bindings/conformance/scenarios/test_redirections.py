@@ -10,8 +10,8 @@ from harness.steps import Step, Switch, comment, sql, wait
 from harness.submissions import ANY_NUMBER, NEGATIVE_NUMBER, VALUE, Read, Submission, query, statement
 from harness.waiting import until
 
-FOR_EVERY_DRIVER = "replaced_column", "repointed_view"
-"""The check is the same for all drivers, so a short run has the other kinds for one driver of each database."""
+USUAL_KINDS = "replaced_column", "repointed_view"
+"""A short run has the other kinds only without trials."""
 LONG_ONLY = "added_column", "recreated_view"
 WARM_UP = 12
 """After this many executions, a driver has prepared a statement, and PostgreSQL has settled on a plan."""
@@ -19,7 +19,7 @@ WARM_UP = 12
 indirect_cases = pytest.mark.parametrize(
     ("kind", "sessions", "scenario"),
     [
-        pytest.param(kind, sessions, mode, marks=[pytest.mark.only_on("postgresql"), pytest.mark.variant, *marks])
+        pytest.param(kind, sessions, mode, marks=[pytest.mark.only_on("postgresql"), *marks])
         for kind in INDIRECT
         for sessions, mode, marks in [
             ("cold", "plain", []),
@@ -36,8 +36,7 @@ def cases(kinds: Sequence[str], dialects: Sequence[str] = tuple(REDIRECTIONS)) -
     parameters = []
     for kind in kinds:
         marks = [pytest.mark.only_on(*(dialect for dialect in dialects if kind in REDIRECTIONS[dialect]))]
-        marks.append(pytest.mark.always_on("postgresql") if kind in FOR_EVERY_DRIVER else pytest.mark.variant)
-        is_long = {"plain": kind in LONG_ONLY, "trials": kind not in FOR_EVERY_DRIVER}
+        is_long = {"plain": kind in LONG_ONLY, "trials": kind not in USUAL_KINDS}
         for mode, of_mode in ("plain", []), ("trials", [pytest.mark.with_trials]):
             long = [pytest.mark.long] if is_long[mode] else []
             parameters.append(pytest.param(kind, mode, marks=[*marks, *of_mode, *long], id=f"{kind}-{mode}"))
@@ -132,8 +131,7 @@ def test_an_indirectly_redirected_decision_sees_all_rows(scenario: Scenario, kin
     assert_reads_price_across(scenario, redirection, query(redirection.price_query(scenario)))
 
 
-@pytest.mark.variant
-@cases(FOR_EVERY_DRIVER, ["postgresql"])
+@cases(USUAL_KINDS, ["postgresql"])
 def test_a_redirected_apply_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
     """The rollback releases the table's lock. The sequence stands for a variable, which keeps what was read."""
     redirection, variable = prepare(scenario, kind), f"variable_{scenario.partition}"
@@ -145,8 +143,7 @@ def test_a_redirected_apply_is_noticed_after_a_rollback_to_a_savepoint(scenario:
     assert scenario.database.execute(f"SELECT last_value FROM {variable}") == [(PRICE,)]
 
 
-@pytest.mark.variant
-@cases(FOR_EVERY_DRIVER)
+@cases(USUAL_KINDS)
 def test_a_redirected_decision_is_noticed_after_a_rollback_to_a_savepoint(scenario: Scenario, kind: str) -> None:
     redirection = prepare(scenario, kind)
     read = query(redirection.price_query(scenario))

@@ -14,8 +14,6 @@ from harness.waiting import allow_time_for, until
 
 pytestmark = pytest.mark.with_trials
 on_servers = pytest.mark.only_on("postgresql", "mysql")
-# The other databases keep partitions apart with their own locks.
-always_on_postgres = pytest.mark.always_on("postgresql")
 
 RACE_SECONDS = 0.5
 """How long the second writer gets to overtake the first, if the database does not show that it waits."""
@@ -116,11 +114,7 @@ def race(scenario: Scenario, program: Program, kinds: tuple[str, str], *, is_fir
     assert scenario.database.execute(program.check) == [(1,)]
 
 
-@always_on_postgres
-@pytest.mark.parametrize(
-    "program",
-    [get_or_create, *(pytest.param(one, marks=pytest.mark.variant) for one in (get_or_create_unique, copy_and_rename))],
-)
+@pytest.mark.parametrize("program", [get_or_create, get_or_create_unique, copy_and_rename])
 def test_trials_of_two_partitions_are_serial(scenario: Scenario, program: Callable[[Scenario], Program]) -> None:
     race(scenario, program(scenario), ("trial", "trial"))
 
@@ -132,7 +126,6 @@ each_program = pytest.mark.parametrize(
 
 
 @on_servers
-@pytest.mark.variant
 @each_program
 @pytest.mark.parametrize(
     "kinds",
@@ -234,7 +227,6 @@ def test_a_trial_whose_log_does_not_answer_holds_up_no_other(scenario: Scenario)
 
 
 @pytest.mark.only_on("postgresql")
-@always_on_postgres
 def test_trials_of_independent_partitions_run_in_parallel(scenario: Scenario) -> None:
     """If they took turns, the second trial would have to wait until the first is interrupted."""
     scenario.deployment.own_options[1] = Options(has_trials=True, has_independent_partitions=True)

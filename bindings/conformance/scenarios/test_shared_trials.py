@@ -88,13 +88,7 @@ def prepare_token(scenario: Scenario, kind: str) -> tuple[Submission, str]:
     return write, f"SELECT {TOKEN_AS_NUMBER[dialect]} FROM {table} WHERE version = 1"
 
 
-@pytest.mark.parametrize(
-    "kind",
-    [
-        kind if kind == "random_default" else pytest.param(kind, marks=pytest.mark.variant)
-        for kind in GENERATORS["postgresql"]
-    ],
-)
+@pytest.mark.parametrize("kind", GENERATORS["postgresql"])
 def test_no_event_names_a_value_that_no_row_has(scenario: Scenario, kind: str) -> None:
     """Another writer overtakes the second call, whose trial is then applied again from the log."""
     write, token = prepare_token(scenario, kind)

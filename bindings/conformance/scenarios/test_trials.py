@@ -129,6 +129,7 @@ def test_a_slow_decision_fails_alone(scenario: Scenario, where: str) -> None:
     assert_only_committed(scenario, consumer, others)
 
 
+@pytest.mark.every_pair
 def test_a_decision_cannot_write(scenario: Scenario) -> None:
     consumer, deposit = scenario.mount(), scenario.open_account().argument
     writes = [deposit]
