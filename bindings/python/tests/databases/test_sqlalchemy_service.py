@@ -154,7 +154,7 @@ def test_schedules_handlers_and_the_vault_work_after_a_restart_of_the_database(n
             for _ in range(2):
                 await call(service.submit, 0, app.decide)
                 await call(service.client.append, 0, "", event="asked")
-                await call(service.client.wait_for_jobs)
+                await call(service.client.wait_for_jobs, timeout=60)
                 postgres.end_sessions()
             await call(service.vault.erase, "p2")
 
