@@ -19,7 +19,6 @@ pub(crate) struct EntityClient(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     /// The owner's partitions, if it has changed them since it connected.
-    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities start it"))]
     partitions: Option<Partitions>,
     companion: Option<Client>,
     first_partition: Option<Client>,

@@ -85,6 +85,7 @@ pub struct SubmitOptions {
 
 impl SubmitOptions {
     /// The options of the client's own contexts, such as a job's result. The Locks check does not execute those again.
+    #[cfg(feature = "workers")]
     pub(crate) fn internal() -> Self {
         Self { is_internal: true, ..Self::default() }
     }
@@ -525,6 +526,7 @@ impl AppendRequest {
     }
 
     /// Has an inexact conflict returned, instead of searching the log while later appends wait.
+    #[cfg(feature = "json")]
     pub(crate) fn accepting_inexact(self) -> Self {
         Self { accepts_inexact: true, ..self }
     }

@@ -8,7 +8,6 @@ pub(crate) mod callbacks;
 pub mod classify;
 pub(crate) mod context;
 pub(crate) mod decision_rules;
-#[cfg(feature = "workers")]
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod final_checks;

@@ -3,9 +3,13 @@
 use std::io;
 use std::time::Duration;
 
-use futures_util::{FutureExt, TryStreamExt};
+use futures_util::FutureExt;
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+use futures_util::TryStreamExt;
+use sqlx::Pool;
 use sqlx::pool::PoolConnection;
-use sqlx::{AssertSqlSafe, Either, Executor, Pool, Row};
+#[cfg(any(feature = "mysql", feature = "postgres", feature = "sqlite"))]
+use sqlx::{AssertSqlSafe, Either, Executor, Row};
 use tokio::time::{Instant, sleep, timeout};
 use waltz_client::erasure::sql::{KeyDialect, KeyDriver, KeyFailure, KeyRows, KeyStatement};
 use waltz_marks::Severity;
