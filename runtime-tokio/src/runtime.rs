@@ -45,11 +45,6 @@ impl TokioRuntime {
     pub fn in_process(self) -> Self {
         Self { local_delivery: LocalDelivery::Memory, ..self }
     }
-
-    /// Tokio compiles its tasks four times for each type of future. Here they have one type.
-    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
-        self.handle.spawn(task);
-    }
 }
 
 impl Runtime for TokioRuntime {
@@ -66,6 +61,11 @@ impl Runtime for TokioRuntime {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Tokio compiles its tasks four times for each type of future. Here they have one type.
+    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.handle.spawn(task);
     }
 
     fn net(&self) -> TcpNet {

@@ -6,6 +6,7 @@ mod node_ports;
 
 use std::future::Future;
 use std::net::IpAddr;
+use std::pin::Pin;
 use std::task::{Context, Poll};
 
 #[cfg(feature = "node")]
@@ -105,6 +106,10 @@ pub trait Runtime: Clone + Send + Sync + 'static {
 
     /// Spawns a detached task, which runs to completion in the background.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static);
+    /// Like [`Self::spawn`]. A runtime that boxes its tasks overrides this, and saves a second box.
+    fn spawn_boxed(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
+        self.spawn(task);
+    }
     /// Creates a transport for outbound connections. It does not listen.
     fn net(&self) -> Self::Net;
     /// Creates an independent timer.

@@ -18,7 +18,7 @@ use waltz_runtime::{Clock, Runtime};
 use crate::connection::channel::call::{Call, Question, ask};
 use crate::connection::channel::queue::{CallSender, call_queue};
 use crate::connection::driver;
-use crate::connection::dynamic::{AnyCallbacks, Boxed};
+use crate::connection::dynamic::{AnyCallbacks, AnyRuntime, Boxed};
 use crate::connection::shared::Shared;
 use crate::connection::telemetry::Telemetry;
 use crate::values::callbacks::ClientCallbacks;
@@ -92,7 +92,8 @@ impl Client {
         config: ClientConfig,
         callbacks: impl ClientCallbacks,
     ) -> Result<Self, ConnectError> {
-        Self::connect_on_tokio(config, Arc::new(callbacks)).await
+        let runtime = AnyRuntime::new(waltz_runtime_tokio::TokioRuntime::current());
+        Self::connect_with(runtime, config, Arc::new(callbacks), Telemetry::register(true)).await
     }
 
     /// Connects on the given runtime, and starts mounting the configured partitions.
@@ -105,22 +106,21 @@ impl Client {
         callbacks: impl ClientCallbacks,
     ) -> Result<Self, ConnectError> {
         let telemetry = Telemetry::register(false);
-        // Without the box, this deeply nested future would bring the caller's close to the compiler's recursion limit.
-        Box::pin(Self::connect_with(runtime, config, Arc::new(callbacks), telemetry)).await
+        Self::connect_with(AnyRuntime::new(runtime), config, Arc::new(callbacks), telemetry).await
     }
 
     /// Neither generic nor `async`, so this crate compiles the driver and its callers don't.
-    #[cfg(feature = "plain")]
-    fn connect_on_tokio(
+    pub(crate) fn connect_with(
+        runtime: AnyRuntime,
         config: ClientConfig,
         callbacks: Arc<dyn AnyCallbacks>,
+        telemetry: Telemetry,
     ) -> Boxed<'static, Result<Self, ConnectError>> {
-        let runtime = waltz_runtime_tokio::TokioRuntime::current();
-        Box::pin(Self::connect_with(runtime, config, callbacks, Telemetry::register(true)))
+        Box::pin(Self::start(runtime, config, callbacks, telemetry))
     }
 
-    pub(crate) async fn connect_with<R: Runtime>(
-        runtime: R,
+    async fn start(
+        runtime: AnyRuntime,
         config: ClientConfig,
         callbacks: Arc<dyn AnyCallbacks>,
         telemetry: Telemetry,
@@ -171,11 +171,11 @@ impl Client {
         id: ClientId,
         calls: CallSender,
         shared: Arc<Shared>,
-        runtime: &impl Runtime,
+        runtime: &AnyRuntime,
         config: &ClientConfig,
         has_callbacks: bool,
     ) -> Self {
-        let clock = Clock::of(runtime.clone());
+        let clock = runtime.clock();
         let ClientConfig { planted, connect_timeout, mount_timeout, .. } = config;
         Self {
             id,

@@ -16,7 +16,7 @@ use waltz_protocol::time::Time;
 use waltz_runtime::Runtime;
 
 use crate::connection::client::Client;
-use crate::connection::dynamic::AnyDatabase;
+use crate::connection::dynamic::{AnyDatabase, AnyRuntime};
 use crate::connection::telemetry::Telemetry;
 use crate::rebuild::catch_up::{CatchUp, RebuildProgress};
 use crate::values::callbacks::ClientCallbacks;
@@ -156,18 +156,8 @@ impl Rebuild {
         callbacks: impl ClientCallbacks,
         options: RebuildOptions,
     ) -> Result<Self, RebuildError> {
-        Self::connect_on_tokio(config, Arc::new(callbacks), options).await
-    }
-
-    /// Neither generic nor `async`, so this crate compiles the driver and its callers don't.
-    #[cfg(feature = "plain")]
-    fn connect_on_tokio(
-        config: ClientConfig,
-        callbacks: Arc<dyn AnyDatabase>,
-        options: RebuildOptions,
-    ) -> crate::connection::dynamic::Boxed<'static, Result<Self, RebuildError>> {
         let runtime = waltz_runtime_tokio::TokioRuntime::current();
-        Box::pin(Self::start(runtime, config, callbacks, options))
+        Self::connect_on(runtime, config, callbacks, options).await
     }
 
     /// Like [`Self::connect`], on the given runtime.
@@ -180,11 +170,11 @@ impl Rebuild {
         callbacks: impl ClientCallbacks,
         options: RebuildOptions,
     ) -> Result<Self, RebuildError> {
-        Self::start(runtime, config, Arc::new(callbacks), options).await
+        Self::start(AnyRuntime::new(runtime), config, Arc::new(callbacks), options).await
     }
 
-    async fn start<R: Runtime>(
-        runtime: R,
+    async fn start(
+        runtime: AnyRuntime,
         config: ClientConfig,
         callbacks: Arc<dyn AnyDatabase>,
         options: RebuildOptions,

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use waltz_core_client::{ClientConfig, ClientMachine, Partitions};
 use waltz_protocol::cluster::ALL_LOGS;
 use waltz_protocol::id::ClientId;
-use waltz_runtime::Runtime;
 
 use super::{Driver, Handles, start};
 use crate::connection::channel::call::Call;
@@ -50,7 +49,7 @@ impl Client {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     pub(super) fn start_companion(&self, id: ClientId, scope: CompanionScope, handles: Handles) {
         let config = self.config.clone().partitions(Partitions::none());
         let (config, resolved_log) = match scope {

@@ -10,7 +10,6 @@ use waltz_core_client::{
 };
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
-use waltz_runtime::{Runtime, Timer};
 
 use super::applier::{Committed, Owned};
 use super::execution::{self, Due, Executed};
@@ -167,7 +166,7 @@ fn told(context: &mut Option<Box<dyn AnyContext>>, what: impl FnOnce(&mut dyn An
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     pub(super) fn execute(&mut self, call: CallId, at: Mark) {
         if self.sender.is_none() {
             return;

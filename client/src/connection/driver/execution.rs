@@ -13,10 +13,9 @@ use tokio::sync::mpsc::UnboundedSender;
 use tracing::Span;
 use waltz_core_client::CallId;
 use waltz_protocol::time::Time;
-use waltz_runtime::{Runtime, Timer};
 
 use super::Event;
-use crate::connection::dynamic::{AnyContext, Execution, Ran, said_by};
+use crate::connection::dynamic::{AnyContext, AnyRuntime, Execution, Ran, said_by};
 use crate::connection::interrupt::Interrupt;
 use crate::values::context::TransactionBuilder;
 
@@ -41,8 +40,8 @@ pub(crate) struct Executed {
 }
 
 /// Spawns tasks that execute the due contexts. `took` records the duration of each execution.
-pub(super) fn spawn<R: Runtime>(
-    runtime: &R,
+pub(super) fn spawn(
+    runtime: &AnyRuntime,
     due: &mut Vec<Due>,
     events: &UnboundedSender<Event>,
     took: &Histogram,
@@ -54,8 +53,8 @@ pub(super) fn spawn<R: Runtime>(
 }
 
 /// Executes contexts in sequence. A context that has to wait moves to its own task, so it delays no others.
-async fn execute<R: Runtime>(
-    runtime: R,
+async fn execute(
+    runtime: AnyRuntime,
     share: Vec<Due>,
     events: UnboundedSender<Event>,
     took: Histogram,

@@ -14,7 +14,6 @@ use waltz_core_client::{CallId, ClientEffect, ClientInput, ClientMachine, Draft}
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::{AppendRefusal, OperatorRefusal};
-use waltz_runtime::Runtime;
 
 use super::{Driver, Event};
 use crate::connection::client::Client;
@@ -159,7 +158,7 @@ pub(crate) struct Registered {
     result: Result<(), AppendError>,
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Has the state machine withhold a plain append while its missing holds are registered.
     #[inline]
     pub(super) fn withhold_for_holds(

@@ -47,13 +47,13 @@ use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_protocol::report::{Level, Report};
 use waltz_protocol::time::Time;
 use waltz_protocol::wire::FeedMode;
-use waltz_runtime::{Clock, Net, NetEvent, Runtime, Timer};
+use waltz_runtime::{Net, NetEvent, Timer};
 
 pub(crate) use self::companion::CompanionScope;
 use crate::connection::channel::call::{Appended, Begun, Call, Question};
 use crate::connection::channel::queue::{CallReceiver, WeakCallSender};
 use crate::connection::client::Client;
-use crate::connection::dynamic::{AnyCallbacks, AnyContext};
+use crate::connection::dynamic::{AnyCallbacks, AnyContext, AnyRuntime};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::shared::{Shared, SharedMachine};
 use crate::connection::telemetry::{Count, Tally, Telemetry};
@@ -80,8 +80,8 @@ pub(crate) struct Handles {
 }
 
 /// Starts a client's driver.
-pub(crate) fn start<R: Runtime>(
-    runtime: R,
+pub(crate) fn start(
+    runtime: AnyRuntime,
     machine: ClientMachine,
     config: ClientConfig,
     callbacks: Arc<dyn AnyCallbacks>,
@@ -164,15 +164,15 @@ enum Slot {
     Ask(oneshot::Sender<Result<Answer, Unanswered>>),
 }
 
-struct Driver<R: Runtime> {
-    runtime: R,
+struct Driver {
+    runtime: AnyRuntime,
     callbacks: Arc<dyn AnyCallbacks>,
     config: ClientConfig,
     /// The log that the machines of feeds and companions inherit, because its name may have changed.
     resolved_log: Option<ResolvedLog>,
     is_reading_token: bool,
-    net: R::Net,
-    timer: R::Timer,
+    net: Box<dyn Net>,
+    timer: Box<dyn Timer>,
     wake: Option<Time>,
     /// `None` once closing.
     calls: Option<CallReceiver>,
@@ -232,7 +232,7 @@ struct Turn {
     ended: bool,
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Returns a handle for the driver's own requests to the cluster, unless all handles were dropped.
     fn handle(&self) -> Option<Client> {
         let calls = self.weak.upgrade()?;
@@ -241,7 +241,7 @@ impl<R: Runtime> Driver<R> {
     }
 
     /// Returns a function that does the same as [`Self::handle`] for another task.
-    fn handles(&self) -> impl Fn() -> Option<Client> + Send + Sync + use<R> {
+    fn handles(&self) -> impl Fn() -> Option<Client> + Send + Sync + use<> {
         let weak = self.weak.clone();
         let shared = self.shared.clone();
         let runtime = self.runtime.clone();
@@ -266,7 +266,7 @@ impl<R: Runtime> Driver<R> {
         if !self.has_application() || self.config.planted.has(ClientBug::TrustQuietPartition) {
             return;
         }
-        let clock = Clock::of(self.runtime.clone());
+        let clock = self.runtime.clock();
         let interrupt = self.interrupt.clone();
         self.shared.mark_checks.enable(clock.clone(), self.config.mount_timeout);
         let checks = mark_checks::background::run(self.shared.clone(), self.weak.clone(), clock);
@@ -278,7 +278,7 @@ impl<R: Runtime> Driver<R> {
             return;
         }
         let callbacks = Arc::downgrade(&self.callbacks);
-        let clock = Clock::of(self.runtime.clone());
+        let clock = self.runtime.clock();
         let moving = database_hold::run(self.shared.clone(), callbacks, self.handles(), clock);
         let interrupt = self.interrupt.clone();
         self.runtime.spawn(async move { _ = interrupt.run(pin!(moving)).await });

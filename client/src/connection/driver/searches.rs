@@ -6,7 +6,6 @@ use std::pin::pin;
 use waltz_core_client::{CallId, ClientInput, Searched};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::PartitionLocalLock;
-use waltz_runtime::Runtime;
 
 use super::{Driver, Event};
 use crate::connection::interrupt::Interrupt;
@@ -54,7 +53,7 @@ impl Searches {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     pub(super) fn search_conflicts(
         &mut self,
         call: CallId,

@@ -11,18 +11,18 @@ use std::sync::Arc;
 use tokio::sync::oneshot;
 use waltz_core_client::{Answer, ClientConfig, ClientMachine, InDoubt, Partitions, Unanswered};
 use waltz_protocol::wire::{FeedMode, Refusal};
-use waltz_runtime::Runtime;
 
 use super::{Handles, start};
 use crate::connection::channel::call::{Call, Question};
 use crate::connection::channel::queue::call_queue;
+use crate::connection::dynamic::AnyRuntime;
 use crate::connection::shared::Shared;
 use crate::connection::telemetry::Telemetry;
 use crate::values::callbacks::NoDatabase;
 
 /// Determines whether an attempt in doubt was committed.
-pub(super) async fn seek<R: Runtime>(
-    runtime: R,
+pub(super) async fn seek(
+    runtime: AnyRuntime,
     config: ClientConfig,
     in_doubt: InDoubt,
 ) -> Result<Answer, Unanswered> {
@@ -62,7 +62,8 @@ mod tests {
         let req_id = ReqId { client, generation, partition: P, sequence };
         let attempt = ClusterKey(CLUSTER.0 + 1);
         let in_doubt = InDoubt { cluster: attempt, req_id, mark: Mark::NONE };
-        let sought = seek(Loopback::default(), ClientConfig::new(["here"]), in_doubt).await;
+        let runtime = AnyRuntime::new(Loopback::default());
+        let sought = seek(runtime, ClientConfig::new(["here"]), in_doubt).await;
         assert_eq!(sought, Err(Unanswered::OtherCluster { attempt, client: CLUSTER }));
     }
 }

@@ -2,12 +2,11 @@
 
 use waltz_core_client::{ClientEffect, ClientMachine, Token};
 use waltz_protocol::time::Time;
-use waltz_runtime::Runtime;
 
 use super::{Driver, Event};
 use crate::values::settings::read_token;
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Starts a read if one is wanted and none is in flight.
     pub(super) fn read_token_if_denied(&mut self, machine: &ClientMachine) {
         let Some(current) = machine.token_to_read().filter(|_| !self.is_reading_token) else {

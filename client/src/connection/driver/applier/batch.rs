@@ -9,7 +9,6 @@ use waltz_core_client::{Attachment, NotApplied};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::record::Run;
 use waltz_protocol::time::Time;
-use waltz_runtime::Timer;
 
 use super::committed::{Committed, poll_deadlines, report_overdue};
 use super::{Applier, history};
@@ -26,7 +25,7 @@ use crate::values::transaction::Transaction;
 /// A batch that takes this long is logged, and again whenever its time has doubled.
 const SLOW_BATCH: Duration = Duration::from_secs(10);
 
-impl<T: Timer> Applier<T> {
+impl Applier {
     pub(super) async fn apply(&mut self, attachment: Attachment, runs: &[Run]) {
         let (Some(first), Some(last)) = (runs.first(), runs.last()) else { return };
         // The database has what a trial has committed or seen. The machine passes the rest of the batch again.
@@ -63,7 +62,7 @@ impl<T: Timer> Applier<T> {
                 let applied = applying.as_mut().poll(cx);
                 while applied.is_pending()
                     && let Poll::Ready(now) =
-                        poll_deadlines(&self.committed, warn_at, &mut self.timer, cx)
+                        poll_deadlines(&self.committed, warn_at, &mut *self.timer, cx)
                 {
                     report_overdue(&mut self.committed, &self.shared, now);
                     if warn_at.is_some_and(|due| due <= now) {

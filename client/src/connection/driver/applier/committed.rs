@@ -106,7 +106,7 @@ impl Committed {
 pub(super) fn poll_deadlines(
     committed: &VecDeque<Committed>,
     warn_at: Option<Time>,
-    timer: &mut impl Timer,
+    timer: &mut dyn Timer,
     cx: &mut Context<'_>,
 ) -> Poll<Time> {
     match committed.iter().filter_map(Committed::deadline).chain(warn_at).min() {

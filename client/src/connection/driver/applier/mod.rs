@@ -81,7 +81,7 @@ enum Feed {
     Rewinding,
 }
 
-pub(crate) struct Applier<T: Timer> {
+pub(crate) struct Applier {
     partition: PartitionId,
     callbacks: Arc<dyn AnyCallbacks>,
     shared: Arc<Shared>,
@@ -105,17 +105,17 @@ pub(crate) struct Applier<T: Timer> {
     read_model: Option<ReadModel>,
     /// Set if the callbacks are a database integration.
     history: Option<HistoryCheck>,
-    timer: T,
+    timer: Box<dyn Timer>,
 }
 
-impl<T: Timer> Applier<T> {
+impl Applier {
     pub(crate) fn new(
         partition: PartitionId,
         callbacks: Arc<dyn AnyCallbacks>,
         shared: Arc<Shared>,
         loader: Option<Loader>,
         events: UnboundedSender<Event>,
-        timer: T,
+        timer: Box<dyn Timer>,
         logs_slow_batches: bool,
     ) -> Self {
         let committed = VecDeque::new();
@@ -228,7 +228,7 @@ impl<T: Timer> Applier<T> {
                 self.report_backlog();
                 let trial = async {
                     verify(&mut self.history).await?;
-                    queue.run(&*self.callbacks, applied, &mut self.timer).await
+                    queue.run(&*self.callbacks, applied, &mut *self.timer).await
                 };
                 if let Err(error) = trial.await {
                     self.rewind(attachment, applied, in_words(&error));
@@ -281,7 +281,7 @@ impl<T: Timer> Applier<T> {
 }
 
 /// A panic in the callbacks ends the applier. The callers of committed transactions are still notified.
-impl<T: Timer> Drop for Applier<T> {
+impl Drop for Applier {
     fn drop(&mut self) {
         // No latency is recorded, because the runtime and its clock may be shutting down.
         self.committed.iter_mut().for_each(Committed::tell);

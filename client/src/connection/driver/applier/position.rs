@@ -2,7 +2,6 @@
 
 use waltz_core_client::{Attachment, FeedStart, NotApplied, Start};
 use waltz_protocol::id::Mark;
-use waltz_runtime::Timer;
 
 use super::{Applier, Feed, Searcher};
 use crate::connection::driver::{Event, in_words};
@@ -11,7 +10,7 @@ use crate::connection::skipped_imports;
 use crate::values::error::CallbackError;
 use crate::values::stall::{DatabaseWentBack, is_caused_by};
 
-impl<T: Timer> Applier<T> {
+impl Applier {
     pub(super) async fn begin(&mut self, attachment: Attachment, handle: Searcher) {
         self.is_backlog_reported = false;
         let checks = &self.shared.mark_checks;

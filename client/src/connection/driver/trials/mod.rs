@@ -16,7 +16,6 @@ use waltz_core_client::{CallId, ClientEffect, ClientMachine, TrialAppend, TrialV
 use waltz_protocol::id::{ClientId, PartitionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::time::Time;
-use waltz_runtime::{Clock, Runtime};
 
 pub(super) use self::queue::{Candidate, Queue, Ticket};
 use super::{Driver, Slot};
@@ -51,7 +50,7 @@ impl Trials {
     }
 }
 
-impl<R: Runtime> Driver<R> {
+impl Driver {
     /// Returns `None` if the client has no trials.
     pub(super) fn trial_queue(&mut self, partition: PartitionId) -> Option<Arc<Queue>> {
         let events = self.sender.as_ref()?;
@@ -71,7 +70,7 @@ impl<R: Runtime> Driver<R> {
                 planted: self.config.planted,
                 shared: self.shared.clone(),
                 events: events.downgrade(),
-                clock: Clock::of(self.runtime.clone()),
+                clock: self.runtime.clock(),
                 closing: self.interrupt.clone(),
                 handle: Box::new(handles),
                 spawn: Box::new(move |task| spawner.spawn(task)),

@@ -81,7 +81,7 @@ impl Queue {
         self: &Arc<Self>,
         callbacks: &dyn AnyCallbacks,
         applied: Mark,
-        timer: &mut impl Timer,
+        timer: &mut dyn Timer,
     ) -> Done {
         let host = Ending(Arc::new(TrialHost {
             queue: self.clone(),
