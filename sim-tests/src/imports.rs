@@ -84,8 +84,8 @@ fn row(key: &str) -> ImportRow {
 
 /// Whether an error comes from the faults, and not from a wrong belief of the import.
 fn is_transient(error: &ImportError) -> bool {
-    use ImportError::{Append, Cluster, Read, Workers};
-    matches!(error, Append(_) | Cluster(_) | Read(_) | Workers(_))
+    use ImportError::{Append, Cluster, Read};
+    matches!(error, Append(_) | Cluster(_) | Read(_))
 }
 
 async fn despite_faults<T, F: Future<Output = Result<T, ImportError>>>(
