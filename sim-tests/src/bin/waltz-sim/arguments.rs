@@ -16,6 +16,7 @@ use waltz_trace_viewer::Filter;
 #[derive(Debug, Parser)]
 #[command(name = "waltz-sim", group = ArgGroup::new("what").required(true))]
 #[command(group = ArgGroup::new("seeded").args(["seed", "seeds"]))]
+#[command(group = ArgGroup::new("timed").args(["seeds", "explore"]))]
 #[command(group = ArgGroup::new("one_run").args(["seed", "shrink"]).multiple(true))]
 pub(crate) struct Arguments {
     /// Replay this seed
@@ -58,9 +59,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "START", group = "what", value_parser = start)]
     pub(crate) explore: Option<Option<String>>,
 
-    /// How long to explore, all starts together
-    #[arg(long, requires = "explore", default_value = "10", value_parser = minutes)]
-    pub(crate) minutes: Duration,
+    /// With --seeds, begin no seed after this time. With --explore, the time for all starts together (10 unless given)
+    #[arg(long, requires = "timed", conflicts_with = "shrink", value_parser = minutes)]
+    pub(crate) minutes: Option<Duration>,
 
     /// How many steps to go from each start at most
     #[arg(long, requires = "explore", default_value_t = usize::MAX, hide_default_value = true)]

@@ -33,7 +33,7 @@ pub(crate) fn print(arguments: &Arguments, only: Option<&str>) -> bool {
     let planted = arguments.planted.map_or(Planted::NONE, Planted::bug);
     let mut starts = Start::all();
     starts.retain(|start| only.is_none_or(|name| name == start.name));
-    let end = Instant::now() + arguments.minutes;
+    let end = Instant::now() + arguments.minutes.unwrap_or(Duration::from_mins(10));
     let workers = thread::available_parallelism().map_or(1, usize::from).min(starts.len());
     println!(
         "{:<16} {:<20} {:>10} {:>11} {:>10} {:>7}  reached",

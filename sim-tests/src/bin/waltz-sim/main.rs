@@ -12,6 +12,7 @@ mod shrinking;
 mod table;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use arguments::Arguments;
 use clap::Parser;
@@ -105,11 +106,12 @@ fn main() -> ExitCode {
     let range = arguments.seeds.expect("clap asks for one of the modes");
     let totals = many::run_all(
         range,
+        arguments.minutes.unwrap_or(Duration::MAX),
         |seed| arguments.request(seed),
         |request, outcome| report(&arguments, request, outcome),
     );
     println!("{totals}");
-    let gap = totals.entities.and_then(|coverage| coverage.check().err());
+    let gap = totals.gap();
     gap.iter().for_each(|gap| println!("{gap}"));
     ExitCode::from(u8::from(!totals.failed.is_empty() || gap.is_some()))
 }

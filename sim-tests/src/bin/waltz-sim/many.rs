@@ -9,13 +9,13 @@ use waltz_sim_tests::{ArchiveUse, Doubts, EntityCoverage, Outcome, Request, run,
 /// What many runs came to.
 #[derive(Debug, Default)]
 pub(crate) struct Totals {
-    pub(crate) seeds: u64,
+    seeds: u64,
     pub(crate) failed: Vec<u64>,
     committed: u64,
     doubts: Doubts,
     archive: ArchiveUse,
     /// `None` unless the runs were on entities.
-    pub(crate) entities: Option<EntityCoverage>,
+    entities: Option<EntityCoverage>,
     simulated: Duration,
     elapsed: Duration,
 }
@@ -40,34 +40,46 @@ impl fmt::Display for Totals {
     }
 }
 
-/// Runs every seed of a range; `report` hears of each that fails.
+impl Totals {
+    /// Returns a message if the runs have missed an event that they have to cover.
+    pub(crate) fn gap(&self) -> Option<String> {
+        self.entities?.check().err()
+    }
+
+    fn add(&mut self, seed: u64, Outcome { summary, violations, .. }: &Outcome) {
+        self.seeds += 1;
+        self.failed.extend((!violations.is_empty()).then_some(seed));
+        self.committed += summary.committed;
+        self.doubts += summary.doubts;
+        self.archive += summary.archive;
+        if let Some(coverage) = summary.entities {
+            *self.entities.get_or_insert_default() += coverage;
+        }
+        self.simulated += Duration::from_millis(summary.virtual_ms);
+    }
+}
+
+/// Runs the seeds of a range, and calls `report` for each that fails. Once `budget` is used and the runs have no
+/// [gap](Totals::gap), no further seed begins.
 pub(crate) fn run_all(
     (from, to): (u64, u64),
+    budget: Duration,
     request: impl Fn(u64) -> Request + Sync,
     report: impl Fn(&Request, &Outcome) + Sync,
 ) -> Totals {
     let started = Instant::now();
-    let reporting = Mutex::new(());
+    let totals = Mutex::new(Totals::default());
     let run_one = |seed| {
         let request = request(seed);
         let outcome = run(request.clone());
-        let has_failed = !outcome.violations.is_empty();
-        if has_failed {
-            let _alone = reporting.lock();
+        let mut totals = totals.lock().expect("no report panics");
+        if !outcome.violations.is_empty() {
             report(&request, &outcome);
         }
-        (outcome.summary, has_failed)
+        totals.add(seed, &outcome);
+        totals.elapsed = started.elapsed();
+        totals.elapsed >= budget && totals.gap().is_none()
     };
-    let mut totals = Totals { seeds: to - from, ..Totals::default() };
-    for (seed, (summary, has_failed)) in sweep(from..to, run_one, |_| false) {
-        totals.failed.extend(has_failed.then_some(seed));
-        totals.committed += summary.committed;
-        totals.doubts += summary.doubts;
-        totals.archive += summary.archive;
-        if let Some(coverage) = summary.entities {
-            *totals.entities.get_or_insert_default() += coverage;
-        }
-        totals.simulated += Duration::from_millis(summary.virtual_ms);
-    }
-    Totals { elapsed: started.elapsed(), ..totals }
+    sweep(from..to, run_one, |is_enough| *is_enough);
+    totals.into_inner().expect("no report panics")
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use waltz_core::explorer::Simulation;
@@ -133,7 +134,7 @@ pub(crate) fn print(range: (u64, u64), only: Option<PlantedBug>, as_json: bool) 
 fn row(bug: PlantedBug, range: (u64, u64)) -> Row {
     let promises = Mutex::new(BTreeMap::<_, u64>::new());
     let request = |seed| Request { planted: Planted::bug(bug), ..Request::new(seed) };
-    let totals = run_all(range, request, |_, outcome| {
+    let totals = run_all(range, Duration::MAX, request, |_, outcome| {
         let first = outcome.violations.first().map_or("", String::as_str);
         let promise = first.split(':').next().unwrap_or_default().to_owned();
         *promises.lock().expect("counting does not panic").entry(promise).or_default() += 1;
