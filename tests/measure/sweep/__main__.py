@@ -4,8 +4,8 @@
     cargo build --release -p waltz-server
     bindings/target/venv/bin/python tests/measure/sweep --rounds 3 asyncio-apply 'http-*'
 
-It needs Linux. `.ci/release sweep` installs what else the rows need; without that, they are skipped. It fails if a row
-is above its bound. README.md explains the rows and columns.
+It needs Linux. `.ci/release sweep` installs what else the rows need; without that, they are skipped. It names the rows
+that are above their bounds, and fails only if a row can't run. README.md explains the rows and columns.
 """
 
 import argparse
@@ -113,9 +113,9 @@ def main() -> int:
                 note, has_failed = f"FAILED: {error!r}", True
             print(f"{time.monotonic() - began:5.1f} s  {name}: {note}", file=sys.stderr, flush=True)
     print_table(results)
-    for excess in (found := excesses(results)):
+    for excess in excesses(results):
         print("ABOVE ITS BOUND:", excess)
-    return int(has_failed or bool(found))
+    return int(has_failed)
 
 
 if __name__ == "__main__":

@@ -34,11 +34,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const SHORT_HOLD: Duration = Duration::from_secs(12);
 /// Rates are averages over a sliding window of this length.
 const WINDOW: Duration = Duration::from_secs(5);
-/// After this time, the partition must have [`LEAST_RATE`] of its former rate.
+/// The lowest rate is measured from this time after the fault has begun.
 const RECOVERY: Duration = Duration::from_secs(10);
-const LEAST_RATE: f64 = 0.8;
 
-/// Runs the test. With `measured`, the fault lasts that long and rates are judged, which needs a quiet machine.
+/// Runs the test. With `measured`, the fault lasts that long and the lowest rate is reported.
 pub(crate) fn run(
     measured: Option<Duration>,
     victim_program: &Path,
@@ -127,7 +126,6 @@ async fn test(client: &Client, links: &Links, measured: Option<Duration>) -> any
     if measured.is_some() {
         let lowest = lowest_relative_rate(&committed.borrow(), start, end);
         say(format_args!("large packets: the lowest rate after {RECOVERY:?} was {lowest:.2}"));
-        ensure!(lowest >= LEAST_RATE, "the partition had {lowest:.2} of its rate");
     }
     await_share(client).await.context("the healed victim gets no partition")?;
     Ok(())

@@ -17,7 +17,7 @@
 //! Count how often partitions move while links lose packets, and while the machine is overloaded:
 //! `cargo test -p waltz-e2e-tests --test network -- --steady 30s`
 //!
-//! `cargo test` also has one node's network drop large packets for a short time. Judge the rate over five minutes:
+//! `cargo test` also has one node's network drop large packets for a short time. Measure the rate over five minutes:
 //! `cargo test -p waltz-e2e-tests --test network -- --large-packets 5m`
 
 mod cuts;
@@ -78,7 +78,7 @@ struct Arguments {
     /// Count instead how often partitions move while everything is bad for so long.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, group = "measurement")]
     steady: Option<Duration>,
-    /// Judge instead a partition's rate while its server's network drops large packets for so long.
+    /// Measure instead a partition's rate while its server's network drops large packets for so long.
     #[arg(long, value_name = "TIME", value_parser = parse_duration, group = "measurement")]
     large_packets: Option<Duration>,
     /// The program of the nodes whose network stays healthy, to test a cluster of mixed versions.

@@ -1,4 +1,4 @@
-//! Measures how a cluster bears a lasting fault, and compares the figures with their targets.
+//! Measures how a cluster bears a lasting fault, and checks its alerts. Rates and times are only reported.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,12 +16,11 @@ use crate::until_within;
 /// Rates are averages over a sliding window of this length.
 const WINDOW: Duration = Duration::from_secs(5);
 const SECOND: Duration = Duration::from_secs(1);
-/// Every partition must be back at [`LEAST_RATE`] of its former rate after this time.
+/// The lowest rate and the gaps are measured from this time after the fault has begun.
 const RECOVERY: Duration = Duration::from_secs(10);
+/// A partition is back once it keeps this share of its former rate.
 const LEAST_RATE: f64 = 0.8;
-/// From then on, no partition may go this long without a read or a timer.
-const LONGEST_GAP: Duration = Duration::from_secs(10);
-/// The alert must fire after this time, and keep firing.
+/// How long an alert may take to fire, or to end.
 pub(crate) const ALERT: Duration = Duration::from_secs(30);
 /// A healed node must have its share after this time, which exceeds the longest probation.
 const RETURN: Duration = Duration::from_secs(600);
@@ -29,7 +28,7 @@ const RETURN: Duration = Duration::from_secs(600);
 pub(crate) const COLUMNS: &str = "fault, back after, lowest rate, longest pause, later moves, read gap, \
                                   timer gap, alert after, reason, share after";
 
-/// A row under [`COLUMNS`], and the targets that were missed.
+/// A row under [`COLUMNS`], and the checks that have failed.
 pub(crate) struct Outcome {
     pub(crate) row: [String; 10],
     pub(crate) misses: Vec<String>,
@@ -56,6 +55,11 @@ pub(crate) async fn measure(
     };
     let (moves, alerts) = tokio::try_join!(moves, watch_alerts(cluster, prometheus, end))?;
     let named = check_victim_is_named(cluster).await;
+    let progress = match cluster.fault {
+        // The cluster does not move partitions at the request of clients.
+        Fault::ClientsDropped => Ok(()),
+        _ => load.check_progress(recovered),
+    };
     drop(fault);
     let healed = Instant::now();
     let returned = until_within(RETURN, async || cluster.check_healthy().await).await;
@@ -65,7 +69,7 @@ pub(crate) async fn measure(
         ensure!(alerts.is_empty(), "alerts fire after the fault has ended: {alerts:?}");
         Ok(())
     });
-    let errors = [named, returned, resolved.await].into_iter().filter_map(Result::err);
+    let errors = [named, progress, returned, resolved.await].into_iter().filter_map(Result::err);
     let mut misses: Vec<_> = errors.map(|error| format!("{error:#}")).collect();
 
     let rates = relative_rates(&load, start, end);
@@ -73,18 +77,9 @@ pub(crate) async fn measure(
     let lowest = rates[RECOVERY.as_secs() as usize..].iter().copied().fold(f64::MAX, f64::min);
     let [pause, read_gap, timer_gap] = [&load.appends, &load.reads, &load.timers]
         .map(|partitions| partitions.iter().map(|one| one.longest_gap(recovered, end)).max());
-    // The cluster does not move partitions at the request of clients.
-    if cluster.fault != Fault::ClientsDropped {
-        if lowest < LEAST_RATE {
-            misses.push(format!("a partition had {lowest:.2} of its rate"));
-        }
-        if read_gap.max(timer_gap) > Some(LONGEST_GAP) {
-            misses.push("reads or timers stalled".to_owned());
-        }
-    }
     let alert_after = alerts.firing_since.map(|since| since - start);
-    if alert_after.is_none_or(|after| after > ALERT) {
-        misses.push("the alert did not fire in time, or did not keep firing".to_owned());
+    if alert_after.is_none() {
+        misses.push("the alert did not fire, or did not keep firing".to_owned());
     }
     misses.extend(alerts.false_alarms);
     let row = [

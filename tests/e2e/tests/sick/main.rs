@@ -4,7 +4,7 @@
 //! `cargo test` tries three faults on a server, without judging times. The cluster must name the node, go on working,
 //! and give the healed node its partition back. A hung disk needs root.
 //!
-//! The benchmark tries every fault in every role. It also judges rates, and the alerts of a real Prometheus:
+//! The benchmark tries every fault in every role. It also reports rates, and checks the alerts of a real Prometheus:
 //! `cargo test -p waltz-e2e-tests --test sick -- --measure 5m`
 
 mod benchmark;
@@ -45,7 +45,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Run the benchmark, in which rates must hold for this long.
+    /// Run the benchmark, in which each fault lasts this long.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     measure: Option<Duration>,
     /// The faults to try.
