@@ -2,7 +2,7 @@
 //!
 //! [`serve`] assembles a node from its [`config`] and runs it on tokio, with the HTTP interface, [`health`] checks and
 //! [`metrics`]. All decisions about the log are made in `waltz-core`. [`cli`] parses the command line and hands other
-//! commands to `waltz-cli` and `waltz-bench`.
+//! commands to `waltz-cli`, `waltz-operator-cli` and `waltz-bench`.
 
 #![allow(missing_docs, reason = "only this workspace reads it")]
 

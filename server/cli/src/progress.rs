@@ -10,7 +10,7 @@ pub(crate) fn bar_of(counted: &'static str) -> ProgressBar {
 }
 
 /// Returns a [`waltz_archive::Progress`] callback that moves a bar.
-pub(crate) fn shown_in(bar: &ProgressBar) -> impl Fn(u64, u64) {
+pub fn shown_in(bar: &ProgressBar) -> impl Fn(u64, u64) {
     |done, total| {
         bar.set_length(total);
         bar.set_position(done);

@@ -11,7 +11,7 @@ use waltz_core::text::escape::Quoted;
 
 /// One transaction. Its JSON has the records of a batch in addition to its data.
 #[derive(Debug)]
-pub(crate) struct Row<'a>(ShownTransaction<'a>);
+pub struct Row<'a>(ShownTransaction<'a>);
 
 /// Displays data with its backslashes doubled, so that none looks like the escape of a control character.
 struct Unambiguous<'a>(&'a Data<'a>);
@@ -27,24 +27,20 @@ impl fmt::Display for Unambiguous<'_> {
 
 impl<'a> Row<'a> {
     /// The head of the columns.
-    pub(crate) fn head(has_partition: bool, has_data: bool) -> String {
+    pub fn head(has_partition: bool, has_data: bool) -> String {
         let partition = if has_partition { "partition  " } else { "" };
         let data = if has_data { "  data" } else { "" };
         format!("{partition}{:>12}  {:>10}{data}", "id", "header")
     }
 
     /// The row of a transaction, with its data if that is to be shown.
-    pub(crate) fn of(
-        transaction: &'a Transaction,
-        has_partition: bool,
-        data: Option<&'a Bytes>,
-    ) -> Self {
+    pub fn of(transaction: &'a Transaction, has_partition: bool, data: Option<&'a Bytes>) -> Self {
         let contents = ShownContents::of(transaction, data.unwrap_or(&Bytes::new()), None);
         let data = data.map(|data| Data::of(data));
         Self(ShownTransaction { transaction, has_partition, data, contents })
     }
 
-    pub(crate) fn print(self, output: &mut Output, as_json: bool) -> io::Result<()> {
+    pub fn print(self, output: &mut Output, as_json: bool) -> io::Result<()> {
         match as_json {
             true => output.object(|object| self.0.write(object)),
             false => output.line(self),

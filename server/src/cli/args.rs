@@ -3,10 +3,11 @@
 use clap::error::ContextValue;
 use clap::{Parser, Subcommand};
 use waltz_bench::{bench, demo};
-#[cfg(feature = "replay")]
-use waltz_cli::replay;
-use waltz_cli::{admin, append, archive, backup, consumer, disk, feed, restore, status, token};
+use waltz_cli::{append, archive, backup, feed, restore};
 use waltz_core::text::secret::redact;
+#[cfg(feature = "replay")]
+use waltz_operator_cli::replay;
+use waltz_operator_cli::{admin, consumer, disk, schedule, status, token, worker};
 
 use crate::cli::{completions, config, man, overview, units};
 use crate::serve;
@@ -62,10 +63,10 @@ pub enum Command {
     Consumer(consumer::ConsumerCommand),
     /// Show workers and their jobs; park, retry or discard jobs
     #[command(subcommand)]
-    Worker(waltz_cli::worker::WorkerCommand),
+    Worker(worker::WorkerCommand),
     /// Show schedules; pause, resume, trigger or remove them
     #[command(subcommand)]
-    Schedule(waltz_cli::schedule::ScheduleCommand),
+    Schedule(schedule::ScheduleCommand),
     /// Back up the cluster to a folder, or verify a backup
     #[command(subcommand)]
     Backup(backup::BackupCommand),

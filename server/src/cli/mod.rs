@@ -1,5 +1,5 @@
 //! Dispatches the parsed command line, and runs each command on a suitable tokio runtime. Most commands are implemented
-//! in `waltz-cli` and `waltz-bench`.
+//! in `waltz-cli`, `waltz-operator-cli` and `waltz-bench`.
 
 pub mod args;
 pub mod completions;
@@ -20,10 +20,11 @@ use rustix::process::umask;
 use tokio::runtime::Builder;
 use waltz_admin::command::exit::Exit;
 use waltz_bench::{bench, demo};
-#[cfg(feature = "replay")]
-use waltz_cli::replay;
 use waltz_cli::signals::{RUN_AGAIN, advising, interruptible, until_stopped};
-use waltz_cli::{admin, append, archive, backup, consumer, disk, feed, restore, status, token};
+use waltz_cli::{append, archive, backup, feed, restore};
+#[cfg(feature = "replay")]
+use waltz_operator_cli::replay;
+use waltz_operator_cli::{admin, consumer, disk, schedule, status, token, worker};
 
 use crate::serve;
 use crate::serve::Conflict;
@@ -55,14 +56,12 @@ pub fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Consumer(command) => {
             beside_its_client(advising(command.advice_if_interrupted(), consumer::run(command)))
         }
-        Command::Worker(command) => beside_its_client(advising(
-            command.advice_if_interrupted(),
-            waltz_cli::worker::run(command),
-        )),
-        Command::Schedule(command) => beside_its_client(advising(
-            command.advice_if_interrupted(),
-            waltz_cli::schedule::run(command),
-        )),
+        Command::Worker(command) => {
+            beside_its_client(advising(command.advice_if_interrupted(), worker::run(command)))
+        }
+        Command::Schedule(command) => {
+            beside_its_client(advising(command.advice_if_interrupted(), schedule::run(command)))
+        }
         Command::Backup(command) => on_this_thread(backup::run(command)),
         Command::Restore(args) if args.follow => {
             beside_its_client(until_stopped(restore::run(args)))

@@ -21,10 +21,3 @@ fn working_directory(given: Option<&PathBuf>) -> std::io::Result<tempfile::TempD
     std::fs::create_dir_all(&parent)?;
     tempfile::Builder::new().prefix("waltz-").tempdir_in(parent)
 }
-
-use std::pin::Pin;
-
-use waltz_admin::command::exit::Exit;
-
-/// A running command. It is boxed so that this crate compiles it: the binary's commands are optimized less.
-pub type Running = Pin<Box<dyn Future<Output = anyhow::Result<Exit>>>>;

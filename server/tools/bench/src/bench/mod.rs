@@ -20,11 +20,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use waltz_admin::command::Running;
 use waltz_admin::command::connect::CredentialArgs;
 use waltz_core::text::duration::parse_duration;
 use waltz_runtime_tokio::platform::raise_open_files_limit;
-
-use crate::Running;
 
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {

@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use coordinator::Coordinator;
 use kills::Kills;
 use tempfile::TempDir;
+use waltz_admin::command::Running;
 use waltz_admin::command::exit::Exit;
 use waltz_bank::{Ledger, Tally, Transfers};
 use waltz_client::{Client, NoDatabase, Partitions};
@@ -24,7 +25,7 @@ use waltz_runtime_tokio::TokioRuntime;
 use crate::checked::client::ClientArgs;
 use crate::cluster::{ClusterPlan, LocalCluster};
 use crate::trial::{Bank, Crew, Evidence, Plan, Report};
-use crate::{Running, working_directory};
+use crate::working_directory;
 
 #[derive(Debug, Subcommand)]
 pub enum DemoCommand {

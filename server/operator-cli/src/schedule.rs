@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use humantime::format_rfc3339;
 use serde_json::json;
+use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table, complain};
@@ -35,7 +36,7 @@ impl ScheduleCommand {
             Self::Trigger(_) => Some(
                 "the run may have been appended. Look for it with `waltz feed` before you trigger another one",
             ),
-            _ => Some(crate::signals::RUN_AGAIN),
+            _ => Some(waltz_cli::signals::RUN_AGAIN),
         }
     }
 }
@@ -75,7 +76,11 @@ impl ScheduleCommand {
     }
 }
 
-pub async fn run(command: ScheduleCommand) -> anyhow::Result<Exit> {
+pub fn run(command: ScheduleCommand) -> Running {
+    Box::pin(execute(command))
+}
+
+async fn execute(command: ScheduleCommand) -> anyhow::Result<Exit> {
     let client = connect(command.server().looking(), NoDatabase::newest()).await?;
     let mut output = Output::new();
     dispatch(&client, &command, &mut output).await.map_err(with_cause)?;

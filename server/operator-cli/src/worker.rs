@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
+use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Printable, Table, complain};
@@ -43,7 +44,7 @@ impl WorkerCommand {
     pub fn advice_if_interrupted(&self) -> Option<&'static str> {
         match self {
             Self::List(_) | Self::Jobs(_) | Self::Parked(_) => None,
-            _ => Some(crate::signals::RUN_AGAIN),
+            _ => Some(waltz_cli::signals::RUN_AGAIN),
         }
     }
 }
@@ -133,7 +134,11 @@ impl ChangeArgs {
     }
 }
 
-pub async fn run(command: WorkerCommand) -> anyhow::Result<Exit> {
+pub fn run(command: WorkerCommand) -> Running {
+    Box::pin(execute(command))
+}
+
+async fn execute(command: WorkerCommand) -> anyhow::Result<Exit> {
     let client = connect(command.server().looking(), NoDatabase::newest()).await?;
     let mut output = Output::new();
     let exit = dispatch(&client, &command, &mut output).await.map_err(with_cause)?;

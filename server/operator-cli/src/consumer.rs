@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
@@ -43,7 +44,7 @@ pub enum ConsumerCommand {
 impl ConsumerCommand {
     /// What to tell a user who interrupts the command, unless it changes nothing.
     pub fn advice_if_interrupted(&self) -> Option<&'static str> {
-        (!matches!(self, Self::List(_))).then_some(crate::signals::RUN_AGAIN)
+        (!matches!(self, Self::List(_))).then_some(waltz_cli::signals::RUN_AGAIN)
     }
 }
 
@@ -151,7 +152,11 @@ struct SetLine<'a> {
     applied: Option<u64>,
 }
 
-pub async fn run(command: ConsumerCommand) -> anyhow::Result<Exit> {
+pub fn run(command: ConsumerCommand) -> Running {
+    Box::pin(execute(command))
+}
+
+async fn execute(command: ConsumerCommand) -> anyhow::Result<Exit> {
     let server = match &command {
         ConsumerCommand::List(ListArgs { server, .. })
         | ConsumerCommand::Hold(HoldArgs { server, .. })

@@ -6,10 +6,10 @@ use waltz_admin::command::exit::Exit;
 use waltz_admin::operate::trim::{Keeping, Trim};
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_archive::Archive;
+use waltz_cli::progress::shown_in;
 use waltz_client::TransactionId;
 
 use super::super::operator::ChangeArgs;
-use crate::progress::shown_in;
 
 #[derive(Debug, Args)]
 #[command(

@@ -17,6 +17,7 @@ pub mod server;
 pub mod storage;
 
 use clap::Subcommand;
+use waltz_admin::command::Running;
 use waltz_admin::command::exit::Exit;
 
 #[derive(Debug, Subcommand)]
@@ -53,12 +54,16 @@ impl AdminCommand {
             | Self::Log(Log::List(_) | Log::Describe(_))
             | Self::Partition(Partition::List(_) | Partition::Describe(_))
             | Self::Connectivity(_) => None,
-            _ => Some(crate::signals::RUN_AGAIN),
+            _ => Some(waltz_cli::signals::RUN_AGAIN),
         }
     }
 }
 
-pub async fn run(command: AdminCommand) -> anyhow::Result<Exit> {
+pub fn run(command: AdminCommand) -> Running {
+    Box::pin(execute(command))
+}
+
+async fn execute(command: AdminCommand) -> anyhow::Result<Exit> {
     match command {
         AdminCommand::Cluster(command) => cluster::run(command).await,
         AdminCommand::Storage(command) => storage::run(command).await,

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use clap::Args;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
+use waltz_cli::row::Row;
 use waltz_client::Transaction;
 use waltz_core::record::parse;
 use waltz_runtime::journal::Reader;
@@ -13,7 +14,6 @@ use waltz_runtime_tokio::ReadOnlyDisk;
 use super::DirectoryArgs;
 use super::names::{PartitionArg, log_names};
 use super::walk::{journal_of, walk};
-use crate::row::Row;
 
 #[derive(Debug, Args)]
 pub struct RecordsArgs {

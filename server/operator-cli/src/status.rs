@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Table};
@@ -26,7 +27,11 @@ pub struct StatusArgs {
     server: ServerArgs,
 }
 
-pub async fn run(args: StatusArgs) -> anyhow::Result<Exit> {
+pub fn run(args: StatusArgs) -> Running {
+    Box::pin(execute(args))
+}
+
+async fn execute(args: StatusArgs) -> anyhow::Result<Exit> {
     let client = connect(args.server.looking(), NoDatabase::newest()).await?;
     let survey = Survey::take(&client).await?;
     let mut report = StatusReport::gather(&client, &survey).await?;

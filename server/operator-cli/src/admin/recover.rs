@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use waltz_admin::command::Running;
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
 use waltz_admin::operate::recovery::{Diagnosis, Problem};
@@ -29,7 +30,11 @@ struct ProblemLine<'a> {
     advice: String,
 }
 
-pub async fn run(args: RecoverArgs) -> anyhow::Result<Exit> {
+pub fn run(args: RecoverArgs) -> Running {
+    Box::pin(execute(args))
+}
+
+async fn execute(args: RecoverArgs) -> anyhow::Result<Exit> {
     let mut change = args.change.of_all_logs();
     let connector = change.server.connector();
     let mut found = Diagnosis::take(&connector, change.server.timeout).await?;
