@@ -1,13 +1,11 @@
 """Runs one tutorial from its text, in a temporary folder outside the checkout. page.py describes the format."""
 
 import argparse
-import json
 import os
 import re
 import shlex
 import signal
 import socket
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -17,8 +15,6 @@ from terminal import Terminal
 
 ROOT = Path(__file__).resolve().parents[2]
 RUST_PROGRAMS = {"cargo", "rustc", "rustup"}
-LIBRARY_KINDS = {"lib", "rlib", "proc-macro"}
-TUTORIAL_CRATES = {"serde", "tempfile", "tokio", "waltz_client", "waltz_sql"}
 
 
 def without(names: set[str], folder: Path, work: Path) -> Path:
@@ -52,36 +48,15 @@ def terminal_without_rust(work: Path) -> Terminal:
     return Terminal(work, variables)
 
 
-def flags_for_workspace_crates() -> list[str]:
-    """Returns the flags that let rustc use the crates that `cargo test --workspace` has built."""
-    # An example gets the same features as the tests, and this one depends on all crates of the tutorial.
-    build = ["build", "--quiet", "--workspace", "--locked", "--example=conformance-sqlx", "--message-format=json"]
-    messages = subprocess.check_output([os.getenv("CARGO", "cargo"), *build], cwd=ROOT, text=True)
-    flags = ["-Cdebuginfo=0"]
-    for message in map(json.loads, messages.splitlines()):
-        if message["reason"] != "compiler-artifact" or not LIBRARY_KINDS.intersection(message["target"]["kind"]):
-            continue
-        # Cargo gives each crate a folder of its own, and rustc has to find the indirect dependencies too.
-        flags.append(f"-Ldependency={Path(message['filenames'][0]).parent}")
-        if (name := message["target"]["name"]) in TUTORIAL_CRATES:
-            flags += [f"--extern={name}={file}" for file in message["filenames"]]
-    return flags
-
-
-def terminal_with_rust(work: Path, program: Path | None, uses_git: bool) -> Terminal:
+def terminal_with_rust(work: Path, program: Path | None) -> Terminal:
     variables = inherited_variables()
     variables |= {"PATH": f"{work}/bin:{path_without({'waltz'}, work)}", "CARGO_INSTALL_ROOT": str(work)}
-    skipped = ""
-    if program:
-        (work / "bin").mkdir()
-        (work / "bin/waltz").symlink_to(program.resolve(strict=True))
-        skipped += "install) ;; "
-    if uses_git:
-        variables |= {"CARGO_TARGET_DIR": str(ROOT / "target/tutorial"), "CARGO_PROFILE_DEV_DEBUG": "false"}
-    else:
-        variables["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(flags_for_workspace_crates())
-        skipped += "add) ;; "
-    return Terminal(work, variables, f'cargo() {{ case $1 in {skipped}*) command cargo "$@" ;; esac; }}')
+    variables |= {"CARGO_TARGET_DIR": str(ROOT / "target/tutorial"), "CARGO_PROFILE_DEV_DEBUG": "false"}
+    if not program:
+        return Terminal(work, variables)
+    (work / "bin").mkdir()
+    (work / "bin/waltz").symlink_to(program.resolve(strict=True))
+    return Terminal(work, variables, 'cargo() { [ "$1" = install ] || command cargo "$@"; }')
 
 
 def free_port() -> int:
@@ -103,14 +78,11 @@ def parse_arguments() -> argparse.Namespace:
     for language in ("python", "java", "sql", "django", "spring"):
         languages.add_parser(language).add_argument("packages", type=Path, help="made by deploy/packages/build.sh")
     rust = languages.add_parser("rust")
-    rust.add_argument("--git", metavar="URL", help="without it, the workspace's build takes the place of `cargo add`")
+    rust.add_argument("git", metavar="URL", help="the repository from which the tutorial takes the crates")
     rust.add_argument("--program", type=Path, help="a build of `waltz` that takes the place of `cargo install`")
     simulator = languages.add_parser("simulator", help="the session in docs/trust.md")
     simulator.add_argument("program", type=Path, help="a build of `waltz-sim` that takes the place of `cargo build`")
-    arguments = parser.parse_args()
-    if arguments.language == "rust" and not (arguments.git or arguments.program):
-        rust.error("pass --git, --program or both")
-    return arguments
+    return parser.parse_args()
 
 
 def main() -> None:
@@ -121,8 +93,8 @@ def main() -> None:
     page = (ROOT / name).read_text()
     with tempfile.TemporaryDirectory(prefix="waltz-tutorial-") as work:
         if arguments.language == "rust":
-            page = page.replace("--git URL", f"--git {shlex.quote(arguments.git or 'URL')}")
-            terminal = terminal_with_rust(Path(work), arguments.program, uses_git=bool(arguments.git))
+            page = page.replace("--git URL", f"--git {shlex.quote(arguments.git)}")
+            terminal = terminal_with_rust(Path(work), arguments.program)
         elif arguments.language == "simulator":
             terminal = terminal_with_simulator(Path(work), arguments.program)
         else:

@@ -5,15 +5,14 @@
 #
 #   FOLDER            a new or empty folder; by default, target/packages is replaced
 #   --program FILE    packs this build of `waltz` instead of building one
-#   --built-clients   packs the wheel and the jars that `bindings/test build` has made
 #   --quick           builds without optimization and compresses less; such packages are only for tests
 set -euo pipefail
 umask 022
 root=$(cd "$(dirname "$0")/../.." && pwd)
-usage() { sed -n '2,9s/^# \?//p' "$0" >&2; exit 2; }
+usage() { sed -n '2,8s/^# \?//p' "$0" >&2; exit 2; }
 refuse() { echo "error: $1" >&2; exit 2; }
 
-folder='' program='' built_clients=false
+folder='' program=''
 program_profile=dist client_profile=release gzip_level=9 stripped=debug
 while [ $# != 0 ]; do
   case $1 in
@@ -22,7 +21,6 @@ while [ $# != 0 ]; do
       program=$(realpath -e "$2")
       shift
       ;;
-    --built-clients) built_clients=true ;;
     --quick)
       program_profile=dev client_profile=quick gzip_level=1 stripped=all
       export DPKG_DEB_COMPRESSOR_TYPE=none
@@ -48,9 +46,7 @@ packages=$work/packages
 mkdir "$packages"
 
 prepare_tools() {
-  local tool tools=(dpkg-deb dpkg-shlibdeps objdump python3 strip)
-  [ -n "$program" ] || tools+=(cargo cc)
-  $built_clients || tools+=(cargo cc javac mvn)
+  local tool tools=(cargo cc dpkg-deb dpkg-shlibdeps javac mvn objdump python3 strip)
   for tool in "${tools[@]}"; do
     command -v "$tool" >/dev/null || refuse "$tool is not on the path; install the tools in deploy/README.md, \"Packages\""
   done
@@ -109,12 +105,8 @@ add_to_maven_repository() { # PROJECT ARTIFACT
 }
 
 pack_clients() {
-  if $built_clients; then
-    cp "bindings/target/dist/waltz-$version"-*.whl "$packages" || refuse 'no wheel was built; run "bindings/test build"'
-  else
-    (cd bindings/python && PATH=$venv/bin:$PATH maturin build --profile "$client_profile" --out "$packages")
-    mvn --batch-mode --quiet --file deploy/packages package -Dmaven.test.skip -Dcargo.profile="$client_profile"
-  fi
+  (cd bindings/python && PATH=$venv/bin:$PATH maturin build --profile "$client_profile" --out "$packages")
+  mvn --batch-mode --quiet --file deploy/packages package -Dmaven.test.skip -Dcargo.profile="$client_profile"
   add_to_maven_repository bindings/java waltz-client
   add_to_maven_repository bindings/spring waltz-spring-boot-starter
 }

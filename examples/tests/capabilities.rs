@@ -327,8 +327,9 @@ fn every_cell_has_an_example_that_runs() {
 #[test]
 fn ci_runs_the_suites_of_the_examples() {
     let steps = [
-        (".ci/run", " cargo test --workspace --locked --no-fail-fast 2>&1 | tee "),
-        (".ci/run", "\nbindings/test --short run\n"),
+        (".ci/run", "\nstart readme_tests\n"),
+        (".ci/run", "\nstart other_crates\n"),
+        (".ci/run", "\nrun bindings_tests\n"),
         ("bindings/test", "--test languages -- --ignored"),
         ("examples/tests/languages/main.rs", r#"current_dir(root().join("bindings/python"))"#),
         ("examples/tests/languages/main.rs", r#"surefire("bindings/java""#),
