@@ -103,8 +103,8 @@ fn a_worker_has_exact_keys_once_the_upgrade_from_0_1_5_is_finished() {
             );
             assert!(newest_format().await < Some(3));
             finish_upgrade(&node);
+            until(async || newest_format().await == Some(3)).await;
         }
-        until(async || newest_format().await == Some(3)).await;
         assert_eq!(next_key().await, "7");
     });
 }
