@@ -129,3 +129,9 @@ run_tests() { # PROGRAM [ARGUMENT...]
   run_test_program "$@" | awk '{ print; fflush() } /^test result: ok\. [1-9]/ { passed = 1 } END { exit !passed }' ||
     fail "the tests \"$*\" failed, or there are none"
 }
+
+# The filters of the tests in tests/e2e/tests/program that the part `program` runs, and .ci/run leaves out.
+# shellcheck disable=SC2034
+slow_program_tests=(
+  archive_storm:: console::five_thousand demo:: deploy::a_day drill:: full_disk:: power_cuts:: restore_space:: restored_bank::
+)
