@@ -1,7 +1,7 @@
 """Upgrades the programs of the previous release, as the pages in programs/ describe. README.md has their format.
 
-The modules `page`, `run` and `terminal` are the tutorial runner of the previous release, which has to be in PYTHONPATH.
-WALTZ_TEST_PREVIOUS_PROGRAM has to name the `waltz` of that release.
+The modules `page`, `run` and `terminal` are the tutorial runner in .ci/tutorials, which has to be in PYTHONPATH.
+WALTZ_TEST_PREVIOUS_PROGRAM has to name the `waltz` of the previous release.
 """
 
 import argparse
@@ -56,7 +56,7 @@ def with_tutorial(page: str, old_packages: Path) -> str:
     """Replaces the comment that names a tutorial of the previous release with the text of that tutorial."""
 
     def text_of(comment: re.Match[str]) -> str:
-        text = (run.ROOT / comment["file"]).read_text()
+        text = (Path(os.environ["OLD_SOURCES"]) / comment["file"]).read_text()
         for phrase in comment["start"], comment["end"]:
             if phrase and phrase not in text:
                 raise Failure(f'{comment["file"]} does not say "{phrase}"')
@@ -78,7 +78,7 @@ def follow(name: str, old_packages: Path, work: Path) -> None:
     check_quotations(page, breaking_changes((ROOT / "CHANGELOG.md").read_text()))
     page = re.sub(r"\b8000\b", str(run.free_port()), with_tutorial(page, old_packages))
     if name.startswith("rust"):
-        terminal = run.terminal_with_rust(work, Path(os.environ["WALTZ_TEST_PREVIOUS_PROGRAM"]), uses_git=True)
+        terminal = run.terminal_with_rust(work, Path(os.environ["WALTZ_TEST_PREVIOUS_PROGRAM"]))
     else:
         terminal = run.terminal_without_rust(work)
     try:
@@ -93,6 +93,7 @@ def follow(name: str, old_packages: Path, work: Path) -> None:
 def main() -> None:
     names = sorted(page.stem for page in PAGES.glob("*.md"))
     parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("old_sources", type=Path, help="a checkout of the previous release")
     parser.add_argument("old_packages", type=Path, help="made by deploy/packages/build.sh of the previous release")
     parser.add_argument("new_packages", type=Path, help="made by deploy/packages/build.sh")
     parser.add_argument("programs", nargs="*", choices=names, help="by default, all of them")
@@ -111,9 +112,9 @@ def main() -> None:
         ):
             # The terminal inherits these variables.
             os.environ.update(
-                OLD_SOURCES=str(run.ROOT),
+                OLD_SOURCES=str(arguments.old_sources.resolve(strict=True)),
                 OLD_PACKAGES=str(old_packages),
-                OLD_VERSION=version_of(run.ROOT),
+                OLD_VERSION=version_of(arguments.old_sources),
                 NEW_VERSION=version_of(ROOT),
                 NEW_SOURCES=str(ROOT),
                 NEW_PACKAGES=str(arguments.new_packages.resolve(strict=True)),
