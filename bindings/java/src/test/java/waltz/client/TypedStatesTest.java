@@ -109,14 +109,14 @@ class TypedStatesTest extends OnCluster {
         }
     }
 
-    /** Books a change under a key of its own, and returns the snapshots that this adds. */
+    /** Books a change under a key of its own, and returns that entity's snapshots. */
     private List<String> snapshotsAfter(TypedEntity<?, Booked> type, String key) {
-        long before = client.getHighWaterMark(0);
         client.entities(type, 1).decide(key, state -> Changes.of(List.of(LONG), null));
         client.flushTransactions();
         List<String> found = new ArrayList<>();
         client.feed(FeedOptions.partition(0).untilNow()).forEach(one -> {
-            if (one.transactionId > before && "waltz-snapshot".equals(one.getEvent())) {
+            String of = one.getLabels().getOrDefault("of", "");
+            if ("waltz-snapshot".equals(one.getEvent()) && of.startsWith(type.kind() + "/") && of.endsWith("/" + key)) {
                 found.add(one.getTransactionData(Serializer.UTF_8));
             }
         });
