@@ -13,7 +13,7 @@ usage() { sed -n '2,8s/^# \?//p' "$0" >&2; exit 2; }
 refuse() { echo "error: $1" >&2; exit 2; }
 
 folder='' program=''
-program_profile=dist client_profile=release gzip_level=9 stripped=debug
+program_profile=dist client_profile=dist gzip_level=9 stripped=debug
 while [ $# != 0 ]; do
   case $1 in
     --program)

@@ -195,6 +195,8 @@ def test_the_wallet_accepts_an_idempotency_key_once(cluster, postgres, monkeypat
     async def main():
         deposit = api.Deposit(payee="ada", cents=5)
         async with await waltz.connect_async(cluster, callbacks=service.database) as service.client:
+            # The service's timeout should not have to cover the creation of its tables.
+            await service.client.flush()
             first = await api.deposit("EUR", "key", deposit)
             with held(postgres, "ALTER TABLE payments ADD sample float DEFAULT random()", until):
                 assert await api.deposit("EUR", "key", deposit) == first
