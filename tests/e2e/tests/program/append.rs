@@ -194,7 +194,7 @@ fn an_interrupted_change_says_how_to_go_on() {
             .spawn()
             .expect("the program starts");
         silent.set_nonblocking(true).unwrap();
-        crate::archive_follow::wait_until(|| silent.accept().is_ok(), command);
+        crate::support::wait_until(|| silent.accept().is_ok(), command);
         signal(&child, Signal::TERM);
         let output = child.wait_with_output().unwrap();
         assert!(String::from_utf8_lossy(&output.stderr).contains(advice), "{command}: {output:?}");

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, wait_until, waltz};
 
 pub(super) fn text(path: &Path) -> &str {
     path.to_str().expect("a name")
@@ -49,11 +49,8 @@ fn restart(node: &mut Node, directory: &Path, log: Stdio) {
 
 /// The same, however it is started.
 pub(super) fn restart_as(node: &mut Node, start_again: impl FnOnce() -> Node) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while describe(node)["replicas"][0]["low_water"] != describe(node)["hwm"] {
-        assert!(Instant::now() < deadline, "{}", describe(node));
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    let is_stored = |it: Value| it["replicas"][0]["low_water"] == it["hwm"];
+    wait_until(|| is_stored(describe(node)), "the replica knows that all is committed");
     let start = describe(node)["start"].clone();
     assert_eq!(node.stop(), Some(0));
     *node = start_again();

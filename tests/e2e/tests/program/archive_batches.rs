@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::restore::{Site, done, order};
-use super::support::{assert_fails, json_lines, waltz};
+use super::support::{assert_fails, json_lines, wait_until, waltz};
 
 fn batches(archive: &str) -> Vec<PathBuf> {
     let files =

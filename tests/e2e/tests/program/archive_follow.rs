@@ -3,12 +3,11 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::support::{Node, WALTZ, assert_fails, json_lines, signal, waltz};
+use super::support::{Node, WALTZ, assert_fails, json_lines, signal, wait_until, waltz};
 
 /// What the node keeps of each partition; what is older goes.
 const KEPT: &str = "--retain-bytes=1K";
@@ -72,14 +71,6 @@ impl Drop for Follow {
         // One that has ended is told nothing.
         self.0.kill().expect("it is ours");
         self.0.wait().expect("it was killed");
-    }
-}
-
-pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool, what: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }
 

@@ -14,10 +14,10 @@ use waltz_client::{
 
 use waltz_core::index::TableFile;
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::health::{HEALTH, get, total};
 use super::security::Authority;
-use super::support::{Node, assert_fails, json_lines, waltz};
+use super::support::{Node, assert_fails, json_lines, wait_until, waltz};
 
 /// Directories for nodes, and an archive.
 struct Site(tempfile::TempDir);

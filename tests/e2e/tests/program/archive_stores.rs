@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use waltz_s3_server::{ConditionalPut, Quirks, S3Server};
 
-use super::archive_follow::{append, wait_until};
+use super::archive_follow::append;
 use super::health::{HEALTH, get, total};
-use super::support::{Node, WALTZ, json_lines};
+use super::support::{Node, WALTZ, json_lines, wait_until};
 
 const ARCHIVE: &str = "s3://backups/waltz";
 

@@ -4,9 +4,9 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::restore::{Follower, Site, assert_refuses_appends, done, identity, now};
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, wait_until, waltz};
 
 #[test]
 fn old_restore_points_expire_and_only_named_logs_lose_what_nobody_needs() {

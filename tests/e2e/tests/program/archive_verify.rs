@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 
 use super::archive::{objects, text};
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::restore::Site;
-use super::support::{Node, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until, waltz};
 
 /// Has a node archive 30 transactions in three objects, and returns those.
 fn three_objects(site: &Site) -> Vec<PathBuf> {

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use serde_json::{Value, json};
 use waltz_s3_server::S3Server;
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::restore::{Site, done};
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout};
+use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, wait_until};
 
 #[test]
 fn a_backup_has_what_only_the_archive_has_and_names_what_it_omits() {

@@ -6,9 +6,8 @@ use std::process::{Command, Stdio};
 use waltz_client::operator::{LogId, OperatorRequest};
 use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
-use super::archive_follow::wait_until;
 use super::restore::{Site, assert_refuses_appends, done, order, orders};
-use super::support::{Node, WALTZ, assert_fails, json_lines};
+use super::support::{Node, WALTZ, assert_fails, json_lines, wait_until};
 
 fn node_with_orders(site: &Site) -> Node {
     let node = site.archiving("node");

@@ -3,10 +3,10 @@
 
 use std::process::{Output, Stdio};
 
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::archive_storm::seaweed;
 use super::restore::{Follower, Site, assert_refuses_appends, done, order, orders};
-use super::support::{Node, assert_fails, bounded_command, json_lines};
+use super::support::{Node, assert_fails, bounded_command, json_lines, wait_until};
 
 struct Drill {
     site: Site,

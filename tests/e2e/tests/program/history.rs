@@ -2,21 +2,12 @@
 //! size limit.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
-use super::support::{Node, assert_fails, json_lines, stdout};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until};
 
 fn start(node: &Node) -> Option<u64> {
     let status = json_lines(&node.run(["status", "--json"])).remove(0);
     status["partitions"][0]["start"].as_u64()
-}
-
-fn wait_until(mut is_so: impl FnMut() -> bool, what: &str) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]

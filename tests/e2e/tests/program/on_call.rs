@@ -11,10 +11,9 @@ use waltz_client::{
     PartitionId, PartitionLocalLock, Transaction,
 };
 
-use crate::archive_follow::wait_until;
 use crate::health::{self, HEALTH};
 use crate::http::asking::get;
-use crate::support::{Node, assert_fails, json_lines, stdout, waltz};
+use crate::support::{Node, assert_fails, json_lines, stdout, wait_until, waltz};
 
 const FIRST: PartitionId = PartitionId(0);
 const HOUR: Duration = Duration::from_secs(3600);

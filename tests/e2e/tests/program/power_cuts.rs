@@ -19,9 +19,9 @@ use waltz_core::index::TableFile;
 use waltz_core::journal::DEFAULT_SEGMENT_BYTES;
 use waltz_core::wire::Version;
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::restore::{Site, done};
-use super::support::{is_long_run, json_lines, waltz};
+use super::support::{is_long_run, json_lines, wait_until, waltz};
 use super::{load, upgrade};
 use crate::ext4_disk::Ext4Disk;
 

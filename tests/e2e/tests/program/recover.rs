@@ -5,10 +5,10 @@ use std::path::Path;
 
 use waltz_databases::Held;
 
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::metadata_copy::{run, run_soon, said, start};
 use super::restore::{Site, identity};
-use super::support::{Node, assert_fails, json_lines, stdout};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until};
 
 /// Three voters, with one transaction on all replicas of `default` and of `orders`.
 fn voters(directory: &Path) -> [Node; 3] {

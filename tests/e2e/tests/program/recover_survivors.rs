@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::archive::objects;
-use super::archive_follow::{bounds, log, wait_until};
+use super::archive_follow::{bounds, log};
 use super::metadata_copy::{run, run_soon, said, start};
 use super::restore::Site;
-use super::support::{Node, json_lines};
+use super::support::{Node, json_lines, wait_until};
 
 /// Node 1 serves and archives. Nodes 2 to 4 have the partition's replicas, and node 2 survives.
 struct Outage {

@@ -12,10 +12,10 @@ use rustix::process::Signal;
 use waltz_admin::node::data_directory::journal_directory;
 use waltz_core::journal::parse_segment_name;
 
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::health::wait_for;
 use super::small_disk::SmallDisk;
-use super::support::Node;
+use super::support::{Node, wait_until};
 
 /// Starts a node that logs to this file.
 fn start(data: &Path, log_file: &Path, flags: &[&str]) -> Node {

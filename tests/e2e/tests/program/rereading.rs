@@ -4,14 +4,10 @@ use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::support::{Node, WALTZ, stdout, waltz};
-
-/// How long a node may take to hear of a signal.
-const TIMEOUT: Duration = Duration::from_secs(20);
+use crate::support::{Node, WALTZ, stdout, wait_until, waltz};
 
 /// Makes a token; the line that nodes know it by.
 fn token(role: &str, file: &Path) -> String {
@@ -35,14 +31,6 @@ fn follow(node: &Node, token: &Path) -> Child {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap()
-}
-
-#[track_caller]
-fn wait_until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < TIMEOUT, "waited in vain until {what}");
-    }
 }
 
 #[test]
@@ -73,17 +61,17 @@ fn tokens_rules_and_the_filter_are_read_again_and_no_connection_ends() {
     // What is wrong is reported, and the former stays.
     std::fs::write(at("tokens"), "writer nonsense\n").unwrap();
     node.signal(Signal::HUP);
-    wait_until("the node says what is wrong", || logged("keeping the previous ones"));
+    wait_until(|| logged("keeping the previous ones"), "the node says what is wrong");
     assert!(appends(&node, &former) && !appends(&node, &latter));
 
     std::fs::write(at("tokens"), format!("{reads}\n{other}\n")).unwrap();
     settings("warn");
     node.signal(Signal::HUP);
-    wait_until("another token counts", || appends(&node, &latter));
+    wait_until(|| appends(&node, &latter), "another token counts");
     assert!(!appends(&node, &former));
     settings("info,other=debug");
     node.signal(Signal::HUP);
-    wait_until("the node says more again", || logged("filter is info,other=debug"));
+    wait_until(|| logged("filter is info,other=debug"), "the node says more again");
     assert!(!logged("filter is warn"), "it was to say less");
     fed.next().expect("the feed goes on").unwrap();
     assert!(feed.wait().unwrap().success());
@@ -105,9 +93,14 @@ fn a_feed_ends_when_its_token_is_taken_back() {
     fed.next().expect("the first record").unwrap();
     std::fs::write(at("tokens"), writer.0).unwrap();
     node.signal(Signal::HUP);
-    wait_until("the client is turned away", || {
-        std::fs::read_to_string(at("log")).unwrap().contains("audit: turned the bearer of token")
-    });
+    wait_until(
+        || {
+            std::fs::read_to_string(at("log"))
+                .unwrap()
+                .contains("audit: turned the bearer of token")
+        },
+        "the client is turned away",
+    );
     assert!(appends(&node, &writer.1), "others may what they might");
     assert!(fed.next().is_none(), "it has lost its role");
     let ended = feed.wait_with_output().unwrap();
@@ -136,10 +129,10 @@ fn a_tokens_file_without_tokens_admits_nobody() {
 
     std::fs::write(at("tokens"), &line).unwrap();
     node.signal(Signal::HUP);
-    wait_until("the token is accepted", || appends(&node, &at("admin")));
+    wait_until(|| appends(&node, &at("admin")), "the token is accepted");
     std::fs::write(at("tokens"), format!("\u{feff}# {line}\r\n\r\n")).unwrap();
     node.signal(Signal::HUP);
-    wait_until("the last token is revoked", || !appends(&node, &at("admin")));
+    wait_until(|| !appends(&node, &at("admin")), "the last token is revoked");
     assert!(refuses_anonymous_callers(&node));
 }
 
@@ -157,7 +150,7 @@ fn a_reload_never_turns_access_control_off() {
     let reload = || {
         let before = logged("reloaded certificates");
         node.signal(Signal::HUP);
-        wait_until("the node has reloaded", || logged("reloaded certificates") > before);
+        wait_until(|| logged("reloaded certificates") > before, "the node has reloaded");
     };
 
     for cut_short in ["", "[access]\n", "[access]\nadmins = []\ninsecure = true\n"] {
@@ -171,7 +164,7 @@ fn a_reload_never_turns_access_control_off() {
     // The tokens file of the rules in force is still read.
     std::fs::write(at("tokens"), &second).unwrap();
     reload();
-    wait_until("the token is replaced", || appends(&node, &at("second")));
+    wait_until(|| appends(&node, &at("second")), "the token is replaced");
     assert!(!appends(&node, &at("first")));
 
     for missing in ["tokens", "waltz.toml"] {

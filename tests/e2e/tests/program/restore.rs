@@ -7,9 +7,9 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::http::asking::post;
-use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, WALTZ, assert_fails, json_lines, stdout, wait_until, waltz};
 
 /// Directories for nodes, and for archives.
 pub(crate) struct Site(tempfile::TempDir);

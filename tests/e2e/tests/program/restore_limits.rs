@@ -10,9 +10,9 @@ use waltz_client::{Client, ClientConfig, NoDatabase, Partitions};
 use waltz_core::cluster::ALL_LOGS_OF_COPY;
 
 use super::archive::objects;
-use super::archive_follow::{append, bounds, log, wait_until};
+use super::archive_follow::{append, bounds, log};
 use super::restore::{Follower, Site, done, now, order, orders};
-use super::support::{Node, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until, waltz};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cluster_refuses_a_leftover_follower_after_a_takeover() {

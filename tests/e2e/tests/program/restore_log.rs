@@ -3,9 +3,9 @@
 use waltz_client::operator::{CopyStep, OperatorRequest};
 use waltz_client::{Client, ClientConfig, NoDatabase};
 
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::restore::{Site, assert_refuses_appends, done, identity, now, order, orders};
-use super::support::{assert_fails, json_lines, stdout, waltz};
+use super::support::{assert_fails, json_lines, stdout, wait_until, waltz};
 
 #[test]
 fn a_deleted_log_comes_back_with_its_settings_and_consumers_and_old_marks_stay_valid() {

@@ -7,10 +7,10 @@ use waltz_client::{
     AppendRequest, Client, ClientConfig, FeedOptions, Mark, NoDatabase, PartitionId,
 };
 
-use super::archive_follow::{append, wait_until};
+use super::archive_follow::append;
 use super::restore::{Site, done};
 use super::small_disk::SmallDisk;
-use super::support::{Node, assert_fails, json_lines, stdout};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until};
 
 const P: PartitionId = PartitionId(0);
 const RECORD_BYTES: usize = 100_000;

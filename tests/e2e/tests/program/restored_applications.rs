@@ -7,11 +7,11 @@ use futures_util::future::try_join_all;
 use waltz_client::workers::{Timer, WorkerOptions};
 use waltz_client::{AppendRequest, Client, ClientConfig, NoDatabase, PartitionId};
 
-use super::archive_follow::{append, bounds, wait_until};
+use super::archive_follow::{append, bounds};
 use super::entities::Counter;
 use super::keys::Keys;
 use super::restore::{Site, done, now};
-use super::support::{Node, assert_fails, json_lines, waltz};
+use super::support::{Node, assert_fails, json_lines, wait_until, waltz};
 
 const HOUR: Duration = Duration::from_secs(3600);
 

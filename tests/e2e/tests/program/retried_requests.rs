@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use waltz_test_proxy::{Connection, Direction, Proxy, Verdict};
 
-use crate::archive_follow::{append, wait_until};
-use crate::support::{Node, assert_fails, bounded_command, stdout};
+use crate::archive_follow::append;
+use crate::support::{Node, assert_fails, bounded_command, stdout, wait_until};
 
 /// The fault of a [`LossyProxy`]. It begins with the first request that contains the text.
 #[derive(Debug, Clone, Copy)]

@@ -6,10 +6,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
-use super::archive_follow::{append, wait_until};
+use super::archive_follow::append;
 use super::backup::stored_backup;
 use super::restore::done;
-use super::support::{Node, WALTZ, assert_fails, fed, json_lines, stdout, waltz};
+use super::support::{Node, WALTZ, assert_fails, fed, json_lines, stdout, wait_until, waltz};
 
 /// Runs a node without `--init` in a folder, and stops it once it is ready. Returns its output if it refuses to start.
 fn serve(folder: &Path, flags: &[&str]) -> Result<(), Output> {

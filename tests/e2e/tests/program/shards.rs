@@ -12,7 +12,7 @@ use waltz_client::PartitionId;
 use super::health::{HEALTH, get, total};
 use super::load;
 use super::security::Authority;
-use super::support::{Node, WALTZ, assert_fails, json_lines, waltz};
+use super::support::{Node, POLL_INTERVAL, WALTZ, assert_fails, json_lines, waltz};
 
 const PARTITIONS: u32 = 4;
 /// How long something may take that is bound to come.
@@ -43,7 +43,7 @@ fn wait_for(address: &str, expected: impl Fn(&[(BTreeSet<u64>, u64)]) -> bool) {
     let began = Instant::now();
     while !places(address).is_some_and(|places| expected(&places)) {
         assert!(began.elapsed() < TIMEOUT, "{:#}", status(address));
-        std::thread::sleep(Duration::from_millis(50));
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions};
 use serde_json::Value;
@@ -19,7 +19,21 @@ const NO_DISK_RESERVE: (&str, &str) = ("WALTZ_STORAGE__KEEP_FREE", "0");
 
 /// The pause between two polls of a condition. Most polls start a process, so a loop without a pause would take a whole
 /// core from the nodes that it waits for, and from the other tests.
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Waits up to a minute for a condition. The longer a check takes, the longer is the pause after it.
+#[track_caller]
+pub(crate) fn wait_until(mut is_so: impl FnMut() -> bool, what: &str) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let began = Instant::now();
+        if is_so() {
+            return;
+        }
+        assert!(began < deadline, "waited in vain for this: {what}");
+        std::thread::sleep((4 * began.elapsed()).clamp(POLL_INTERVAL / 10, 2 * POLL_INTERVAL));
+    }
+}
 
 /// Whether `WALTZ_TEST_LONG` asks for all repetitions, as `.ci/release` does.
 pub(crate) fn is_long_run() -> bool {

@@ -13,8 +13,7 @@ use waltz_client::{
 };
 use waltz_core::access::TokenHash;
 
-use super::archive_follow::wait_until;
-use super::support::{Node, bounded_command};
+use super::support::{Node, bounded_command, wait_until};
 
 const P: PartitionId = PartitionId(0);
 const DENIAL: &str = "gives no role to this token";

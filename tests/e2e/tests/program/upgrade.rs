@@ -5,11 +5,11 @@ use std::process::Command;
 
 use waltz_core::wire::{Message, Refusal, Version};
 
-use super::archive_follow::{append, wait_until};
+use super::archive_follow::append;
 use super::bad_input::greeted;
 use super::first_release::{data, sample};
 use super::restore::{Site, done};
-use super::support::{Node, assert_fails, json_lines, stdout, waltz};
+use super::support::{Node, assert_fails, json_lines, stdout, wait_until, waltz};
 
 pub(crate) const UPGRADE: [&str; 5] = ["admin", "cluster", "upgrade", "--yes", "--timeout=60s"];
 

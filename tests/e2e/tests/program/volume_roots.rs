@@ -7,9 +7,9 @@ use std::process::Command;
 
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 
-use super::archive_follow::{append, log, wait_until};
+use super::archive_follow::{append, log};
 use super::restore::done;
-use super::support::{Node, json_lines, waltz};
+use super::support::{Node, json_lines, wait_until, waltz};
 
 /// Makes the programs that this thread starts obey file permissions, even if the tests run as root.
 fn obey_permissions() {

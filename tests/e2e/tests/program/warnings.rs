@@ -2,9 +2,8 @@
 
 use std::fs::{self, File};
 
-use super::archive_follow::wait_until;
 use super::restore::done;
-use super::support::Node;
+use super::support::{Node, wait_until};
 
 /// Runs a command that has to succeed, and returns its standard error.
 fn warnings<const N: usize>(node: &Node, args: [&str; N]) -> String {

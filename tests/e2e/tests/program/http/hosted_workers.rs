@@ -9,9 +9,8 @@ use serde_json::{Value, json};
 use super::access::printed_token;
 use super::asking::{Answer, ask, get, post};
 use super::workers::{complete, send};
-use crate::archive_follow::wait_until;
 use crate::metadata_copy::{run, run_soon, start};
-use crate::support::{Node, json_lines, waltz};
+use crate::support::{Node, json_lines, wait_until, waltz};
 
 const TAKE: &str = "workers/charge/take?event=placed&start=beginning";
 const ORDER: &str = r#"{"event": "placed", "data": "order"}"#;

@@ -1,13 +1,11 @@
 //! Tests plain request names, their lookup, and a log's window for names through trims and a restore.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 
 use super::asking::{Answer, ask, get, post};
 use crate::backup::stored_backup;
 use crate::restore::done;
-use crate::support::{Node, assert_fails, json_lines};
+use crate::support::{Node, assert_fails, json_lines, wait_until};
 
 const APPEND: &str = "POST /v1/partitions/0/transactions";
 
@@ -25,15 +23,6 @@ fn names(node: &Node, flag: &str) -> Value {
     let output = node.run(["admin", "log", "names", "default", "--json", "--yes", flag]);
     assert!(output.status.success(), "{output:?}");
     json_lines(&output).pop().unwrap()
-}
-
-#[track_caller]
-fn until(holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "the condition does not come true");
-        std::thread::sleep(Duration::from_millis(100));
-    }
 }
 
 #[test]
@@ -161,7 +150,7 @@ fn a_window_repairs_the_names_of_a_trimmed_log_and_survives_a_restore() {
     for _ in 0..2 {
         post(node.http.as_ref().unwrap(), 0, &json!({"data": "x"})).of_status(201);
     }
-    until(|| names(&node, "--dry-run")["trimmed"] == 0);
+    wait_until(|| names(&node, "--dry-run")["trimmed"] == 0, "no name is trimmed");
 
     assert_fails(&node.run(["admin", "log", "names", "default", "--window=0"]), 1, "between 1s");
     names(&node, "--window=1h");
@@ -186,7 +175,7 @@ fn a_window_repairs_the_names_of_a_trimmed_log_and_survives_a_restore() {
         assert_eq!(pay(&restored, key).of_status(201)["id"], id);
     }
     names(&restored, "--window=1s");
-    until(|| names(&restored, "--dry-run")["expired"] == 4);
+    wait_until(|| names(&restored, "--dry-run")["expired"] == 4, "the names expire");
     assert_eq!(names(&restored, "--off")["window_seconds"], Value::Null);
 }
 

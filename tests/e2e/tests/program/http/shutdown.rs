@@ -8,8 +8,7 @@ use std::thread;
 use serde_json::json;
 
 use super::asking::{begin, get, post, try_ask};
-use crate::archive_follow::wait_until;
-use crate::support::Node;
+use crate::support::{Node, wait_until};
 
 const FLAGS: [&str; 2] = ["--http=0", "--partitions=1"];
 const APPEND: &str = "POST /v1/partitions/0/transactions";

@@ -7,8 +7,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use super::asking::{Answer, ask, get, post};
-use crate::archive_follow::wait_until;
-use crate::support::{Node, WALTZ, assert_fails, json_lines, stdout};
+use crate::support::{Node, WALTZ, assert_fails, json_lines, stdout, wait_until};
 
 pub(super) fn send(address: &str, path: &str, body: &str) -> Answer {
     ask(
