@@ -133,5 +133,5 @@ run_tests() { # PROGRAM [ARGUMENT...]
 # The filters of the tests in tests/e2e/tests/program that the part `program` runs, and .ci/run leaves out.
 # shellcheck disable=SC2034
 slow_program_tests=(
-  archive_storm:: console::five_thousand demo:: deploy::a_day drill:: full_disk:: power_cuts:: restore_space:: restored_bank::
+  archive_storm:: console:: demo:: deploy::a_ drill:: full_disk:: power_cuts:: restore_space:: restored_bank::
 )
