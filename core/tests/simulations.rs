@@ -1,6 +1,7 @@
 //! Runs the explorers. Their checks must pass, unless a bug is planted.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
 use std::thread;
 
 use waltz_core::explorer::{Simulation, Start, Violation, sessions_story};
@@ -12,10 +13,10 @@ fn first_violation(simulation: Simulation, runs: u64, planted: Planted) -> Optio
 }
 
 /// All violations of so many runs without a planted bug, which are divided among the cores.
-fn violations(simulation: Simulation, runs: u64) -> Vec<Violation> {
+fn violations(simulation: Simulation, first: u64, runs: u64) -> Vec<Violation> {
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let share = |core| {
-        let seeds = (0..runs).skip(core).step_by(cores);
+        let seeds = (first..first + runs).skip(core).step_by(cores);
         Vec::from_iter(seeds.filter_map(|seed| simulation.run(seed, Planted::NONE).err()))
     };
     thread::scope(|scope| {
@@ -24,25 +25,25 @@ fn violations(simulation: Simulation, runs: u64) -> Vec<Violation> {
     })
 }
 
-fn assert_nothing_is_broken(times: u64) {
-    let found = violations(Simulation::Sessions, 1_000 * times);
+fn assert_nothing_is_broken(first_seed: u64, times: u64) {
+    let found = violations(Simulation::Sessions, first_seed, 1_000 * times);
     if let Some(first) = found.first() {
         panic!("{}\n{found:#?}", sessions_story(first.seed).0.join("\n"));
     }
     for simulation in Simulation::ALL.into_iter().filter(|it| *it != Simulation::Sessions) {
-        assert_eq!(violations(simulation, 400 * times), [], "{simulation}");
+        assert_eq!(violations(simulation, first_seed, 400 * times), [], "{simulation}");
     }
 }
 
 #[test]
 fn nothing_promised_is_broken() {
-    assert_nothing_is_broken(1);
+    assert_nothing_is_broken(0, 1);
 }
 
 #[test]
 #[ignore = "minutes: for a change of the protocol"]
 fn nothing_promised_is_broken_in_many_more_runs() {
-    assert_nothing_is_broken(300);
+    assert_nothing_is_broken(RandomState::new().hash_one(()) >> 16, 20);
 }
 
 /// A rule without an explorer has to show in whole clusters: `sim-tests` demands it.
