@@ -292,7 +292,7 @@ def check_exhausted_jobs(jobs: Jobs, name: str, first: Instance, second: Instanc
     first.call("start", name, ["a", "b"], options, False)
     for data in "ab":
         jobs.client.append(0, data, event=f"{name}-due")
-    until(lambda: str(jobs.command("jobs", name)).count("attempts are used up") == 2, "both jobs to be exhausted")
+    until(lambda: str(jobs.command("jobs", name)).count("it fails too") == 2, "both jobs to be exhausted")
     first.call("stop", name)
     second.call("start", name, [], options, True)
     until(lambda: not jobs.command("jobs", name), "both jobs to end")
