@@ -5,16 +5,15 @@
 #
 #   FOLDER            a new or empty folder; by default, target/packages is replaced
 #   --program FILE    packs this build of `waltz` instead of building one
-#   --no-lto          builds as `cargo install` and `pip install` do, without link-time optimization
 #   --quick           builds without optimization and compresses less; such packages are only for tests
 set -euo pipefail
 umask 022
 root=$(cd "$(dirname "$0")/../.." && pwd)
-usage() { sed -n '2,9s/^# \?//p' "$0" >&2; exit 2; }
+usage() { sed -n '2,8s/^# \?//p' "$0" >&2; exit 2; }
 refuse() { echo "error: $1" >&2; exit 2; }
 
 folder='' program=''
-program_profile=dist client_profile=dist gzip_level=9 stripped=debug
+program_profile=dist client_profile=release gzip_level=9 stripped=debug
 while [ $# != 0 ]; do
   case $1 in
     --program)
@@ -22,7 +21,6 @@ while [ $# != 0 ]; do
       program=$(realpath -e "$2")
       shift
       ;;
-    --no-lto) program_profile=release client_profile=release ;;
     --quick)
       program_profile=dev client_profile=quick gzip_level=1 stripped=all
       export DPKG_DEB_COMPRESSOR_TYPE=none
