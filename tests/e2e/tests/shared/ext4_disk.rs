@@ -30,7 +30,7 @@ impl Ext4Disk {
         image.as_file().set_len(2 << 30).unwrap();
         let disk = Self { path, image };
         let is_mounted = run(Command::new("mkfs.ext4").arg("-qF").arg(disk.image.path()))
-            .and_then(|()| disk.attach());
+            .and_then(|_| disk.attach());
         is_mounted.is_ok().then_some(disk)
     }
 
@@ -61,8 +61,15 @@ impl Ext4Disk {
 
     /// With these options, ext4 makes nothing durable that the program has not synced.
     fn attach(&self) -> Result<(), String> {
-        let options = "loop,commit=3600,noauto_da_alloc,data=writeback";
-        run(Command::new("mount").args(["-o", options]).args([self.image.path(), &self.path]))
+        let options = "commit=3600,noauto_da_alloc,data=writeback";
+        // Another test's mount namespace may still have the file system that was shut down, and `mount -o loop` would
+        // reuse its device.
+        let device =
+            run(Command::new("losetup").args(["--find", "--show"]).arg(self.image.path()))?;
+        let mounted = run(Command::new("mount").args(["-o", options, &device]).arg(&self.path));
+        // The device stays until its last mount ends.
+        run(Command::new("losetup").args(["--detach", &device]))?;
+        mounted.map(drop)
     }
 }
 
@@ -72,9 +79,12 @@ impl Drop for Ext4Disk {
     }
 }
 
-fn run(command: &mut Command) -> Result<(), String> {
+/// Returns the command's output.
+fn run(command: &mut Command) -> Result<String, String> {
     match command.output() {
-        Ok(output) if output.status.success() => Ok(()),
+        Ok(output) if output.status.success() => {
+            Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        }
         failure => Err(format!("{command:?}: {failure:?}")),
     }
 }
