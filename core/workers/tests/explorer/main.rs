@@ -96,6 +96,11 @@ fn no_rule_is_broken() {
 }
 
 #[test]
+fn an_exhausted_job_may_be_parked_when_its_process_is_killed() {
+    assert_eq!(violation(Scenario::Exhaustion, 45, Planted::NONE), None);
+}
+
+#[test]
 #[ignore = "minutes: for a change of the rules"]
 fn no_rule_is_broken_in_many_more_runs() {
     assert_no_violation(SEEDS..30 * SEEDS);

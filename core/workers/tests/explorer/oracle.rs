@@ -158,7 +158,20 @@ impl Oracle {
     }
 
     pub(crate) fn first_unfinished(&self) -> Option<usize> {
-        self.jobs.iter().position(|job| job.state == State::Unfinished)
+        // A kill can park an exhausted job, and with it the later jobs of its key.
+        let waits_for_operator = |number| {
+            self.ends_exhausted && self.predecessors(number).any(|it| it.state == State::Parked)
+        };
+        let is_unfinished = |number: &usize| self.jobs[*number].state == State::Unfinished;
+        (0..self.jobs.len()).filter(is_unfinished).find(|number| !waits_for_operator(*number))
+    }
+
+    /// The earlier jobs with the same key.
+    fn predecessors(&self, number: usize) -> impl Iterator<Item = &Job> {
+        let job = &self.jobs[number];
+        let earlier = self.jobs[..number].iter();
+        earlier
+            .filter(|it| it.kind == job.kind && it.partition == job.partition && it.key == job.key)
     }
 
     /// A handler starts, in a process whose application has applied `applied`.
@@ -171,9 +184,7 @@ impl Oracle {
         if let Kind::Timer { deadline } = job.kind {
             assert!(deadline <= now, "timer {number} fires before its deadline");
         }
-        let is_predecessor =
-            |it: &&Job| it.kind == job.kind && it.partition == job.partition && it.key == job.key;
-        for earlier in self.jobs[..number].iter().filter(is_predecessor) {
+        for earlier in self.predecessors(number) {
             match earlier.state {
                 State::Done(result) => assert!(
                     applied.includes(result),
@@ -271,9 +282,11 @@ impl Oracle {
                         job.behaviour != Behaviour::NeedsUpgrade,
                         "job {number} uses an attempt while it waits for an upgrade"
                     );
+                    // A function that kills its process parks the job, and a kill from outside looks the same.
+                    let function_has_died = job.is_exhausted && error.contains("the process ended");
                     assert!(
-                        retry_after.is_some() || !self.ends_exhausted,
-                        "job {number} is parked although a function would end it"
+                        retry_after.is_some() || !self.ends_exhausted || function_has_died,
+                        "job {number} is parked although a function would end it: {error}"
                     );
                     if retry_after.is_none() && job.state == State::Unfinished {
                         assert!(
