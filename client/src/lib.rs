@@ -162,7 +162,6 @@ pub mod errors {
     pub use crate::entities::{ChangeError, DecideError, EntityError};
     pub use crate::rebuild::RebuildError;
     pub use crate::values::context::EmptyCondition;
-    pub use crate::values::decision_rules::NoLock;
     pub use crate::values::error::{
         AppendError, CallbackError, ClientEnd, ClientError, ConnectError, DataError, FeedError,
         FetchError, OnceError, OutcomeError, RefusedAppend, SubmitError,
@@ -173,7 +172,17 @@ pub mod errors {
     pub use crate::values::settings::SettingsError;
     pub use crate::values::stall::{DatabaseWentBack, NotYetKnown, StaleSnapshot};
     pub use crate::values::trial::{Overloaded, TrialError};
+    pub use waltz_core_client::gate::{ApplyFault, BrokenRule, NoLock};
     pub use waltz_core_client::{InvalidEvents, UndeclaredEvent};
+}
+
+/// The gate's table, and what a binding needs to describe its callers.
+#[doc(hidden)]
+pub mod gate {
+    pub use waltz_core_client::Unhandled;
+    pub use waltz_core_client::gate::{Entrance, Rule};
+
+    pub use crate::values::gate::Handler;
 }
 
 pub use connection::client::Client;

@@ -287,3 +287,21 @@ tests:
           - { labels: '{alertname="WaltzServiceStalled", application="billing", transaction="17"}', value: 1 }
           - { labels: '{alertname="WaltzTimersOverdue", worker="expire"}', value: 1 }
           - { labels: '{alertname="WaltzTimersUnchecked"}', value: 1 }
+
+  - name: a service's calls fire their alerts by kind
+    interval: 15s
+    input_series:
+      - { series: 'waltz_client_commits_total{job="shop", kind="entity"}', values: "0+50x80" }
+      - { series: 'waltz_client_failed_total{job="shop", kind="entity"}', values: "0+10x80" }
+      - { series: 'waltz_client_in_doubt_total{job="shop", kind="entity"}', values: "0x80" }
+      - { series: 'waltz_client_commits_total{job="shop", kind="append"}', values: "0+50x80" }
+      - { series: 'waltz_client_failed_total{job="shop", kind="append"}', values: "0+1x80" }
+      - { series: 'waltz_client_in_doubt_total{job="shop", kind="append"}', values: "0x80" }
+      - { series: 'waltz_client_entity_call_duration_seconds_bucket{job="shop", le="10"}', values: "0+50x80" }
+      - { series: 'waltz_client_entity_call_duration_seconds_bucket{job="shop", le="+Inf"}', values: "0+60x80" }
+    promql_expr_test:
+      - expr: count by (alertname, kind) (ALERTS{alertstate="firing", job="shop"})
+        eval_time: 18m
+        exp_samples:
+          - { labels: '{alertname="WaltzCallsFail", kind="entity"}', value: 1 }
+          - { labels: '{alertname="WaltzSlowEntityCalls"}', value: 1 }

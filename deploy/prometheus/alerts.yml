@@ -237,3 +237,17 @@ groups:
         annotations:
           summary: "{{ $value }} partitions of cluster {{ $labels.cluster }} get more appends than they can replicate"
           action: "Find the slow replica, or spread the load over more partitions."
+      - alert: WaltzCallsFail
+        expr: sum by (job, kind) (rate(waltz_client_failed_total[5m]) + rate(waltz_client_in_doubt_total[5m])) > 0.1 * sum by (job, kind) (rate(waltz_client_commits_total[5m]))
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The service {{ $labels.job }} has over one failed {{ $labels.kind }} call for ten that commit"
+          action: "The service's log has the errors. If they are timeouts, run waltz status."
+      - alert: WaltzSlowEntityCalls
+        expr: histogram_quantile(0.99, sum by (job, le) (rate(waltz_client_entity_call_duration_seconds_bucket[5m]))) > 5
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The p99 latency of calls on entities in the service {{ $labels.job }} is over 5 s"
+          action: "If loads are slow too, give the type snapshots or a larger cache. Otherwise an entity is busy."

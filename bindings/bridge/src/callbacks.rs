@@ -4,6 +4,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
+use waltz_client::errors::ApplyFault;
 use waltz_client::errors::FeedError;
 use waltz_client::trial::{Trial, TrialSettings};
 use waltz_client::{
@@ -231,6 +232,10 @@ impl ClientCallbacks for Callbacks {
 
     fn take_skipped_hook_count(&self) -> u64 {
         self.table.as_ref().map_or(0, |table| table.marks().take_skipped_hook_count())
+    }
+
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        self.table.as_ref().map(|table| table.marks().take_apply_faults()).unwrap_or_default()
     }
 
     fn trials(&self) -> Option<TrialSettings> {

@@ -15,13 +15,17 @@ use futures_util::future::{poll_fn, select};
 use tokio::sync::watch;
 use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::Client;
+use waltz_client::errors::AppendError;
+use waltz_client::gate::Handler;
 use waltz_client::workers::{
     self, FailedJob, JobError, JobFailures, JobState, WorkerOptions, WorkerStart,
 };
+use waltz_marks::Guard;
 
 use crate::asking::take_error;
 use crate::draft::{Draft, take_request_name};
 use crate::engine::{Listener, locked};
+use crate::marks::Running;
 use crate::running_jobs::{Listed, RunningJobs};
 use crate::submitted::Submitted;
 use crate::value::call::{Call, Ended};
@@ -247,8 +251,16 @@ impl Drop for Runner {
     }
 }
 
+/// Takes the job whose handler makes a call, if one does.
+pub(crate) fn take_handler(given: &mut Arguments) -> Result<Option<Handler>, Fault> {
+    given.optional(|it| Ok(it.object::<Job>("a job")?.handler.clone()))
+}
+
 struct Job {
     inner: Mutex<Option<workers::Job>>,
+    handler: Handler,
+    /// The guards of the handler's snapshots.
+    snapshots: Mutex<Vec<Guard>>,
     jobs: RunningJobs,
     listed: OnceLock<Listed>,
     closing: Listener,
@@ -260,7 +272,16 @@ impl Job {
         let jobs = worker.jobs.clone();
         let closing = worker.closing.clone();
         let log = worker.log.clone();
-        Self { inner: Mutex::new(Some(job)), jobs, listed: OnceLock::new(), closing, log }
+        let (handler, snapshots) = (job.handler().clone(), Mutex::default());
+        Self {
+            inner: Mutex::new(Some(job)),
+            handler,
+            snapshots,
+            jobs,
+            listed: OnceLock::new(),
+            closing,
+            log,
+        }
     }
 
     fn number(&self) -> Result<u64, Fault> {
@@ -310,6 +331,17 @@ impl Target for Job {
                     let name = take_request_name(&mut given)?;
                     return self.while_running(|job| job.once(name)).map(Call::answer);
                 }
+                "reads_through" => {
+                    let guard = given.object::<Running>("a snapshot")?.session.guard.clone();
+                    locked(&self.snapshots).push(guard);
+                    return Ok(Call::answer(()));
+                }
+                // It precedes each append without a request name that the handler makes through a client.
+                "before_append" => {
+                    return Ok(Call::answer(
+                        self.handler.check_append().map_err(AppendError::from)?,
+                    ));
+                }
                 "number" => return self.number().map(Call::answer),
                 "choose_change" => return self.choose_change(given).map(Call::answer),
                 "decision_timeout" => {
@@ -329,6 +361,9 @@ impl Target for Job {
                 "append" => {
                     let at = given.mark()?;
                     let mut draft = Draft::take(&mut given)?;
+                    if locked(&self.snapshots).iter().any(Guard::has_read) {
+                        self.while_running(workers::Job::note_database_read)?;
+                    }
                     match (draft.unless.take(), draft.into_request().at(at)) {
                         (Some(unless), result) => job()?.complete_unless(result, unless),
                         (None, result) => job()?.complete(Some(result)),

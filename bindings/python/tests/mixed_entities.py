@@ -129,7 +129,7 @@ async def lose(times):
     def decide(till):
         if next(losses, None) is not None:
             lock = waltz.Lock("till", "shop")
-            rival.append(0, json.dumps([1, till.total]), append_locks=[lock], labels={"key.0": "shop"})
+            rival.append(0, json.dumps([1, till.total]), event="till", append_locks=[lock], labels={"key.0": "shop"})
         return [[1, till.total]], None
     with waltz.connect(sys.argv[1]) as rival:
         await handles["till"].decide("shop", decide)
@@ -364,7 +364,7 @@ def check(stack: contextlib.ExitStack, old_program: str, previous: str, program:
         for turn in range(8):
             expected.append(len(expected))
             assert instances[turn % 2].call("add", expected[-1]) == expected
-        id = client.append(0, "{seat: 0}", append_locks=[waltz.Lock("account", "a")], labels={"key.0": "a"})
+        id = client.append(0, "{seat: 0}", event="account", append_locks=[waltz.Lock("account", "a")], labels={"key.0": "a"})
         expected.append(len(expected))
         assert instances[deployment % 2].call("repair", id, expected[-1]) == expected
         client.flush()

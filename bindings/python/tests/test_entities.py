@@ -49,7 +49,7 @@ def transfer(giver, taker):
 
 
 def append_change(client, key, data):
-    return client.append(0, data, append_locks=[waltz.Lock("account", key)], labels={"key.0": key})
+    return client.append(0, data, event="account", append_locks=[waltz.Lock("account", key)], labels={"key.0": key})
 
 
 def test_threads_of_two_instances_decide_in_one_order(cluster, client):

@@ -94,7 +94,7 @@ def change(entities, key, *changes):
 
 
 def append(client, key, data):
-    return client.append(0, data, append_locks=[waltz.Lock("wallet", key)], labels={"key.0": key})
+    return client.append(0, data, event="wallet", append_locks=[waltz.Lock("wallet", key)], labels={"key.0": key})
 
 
 def test_an_old_release_stops_at_a_new_field_once_it_is_set(client):

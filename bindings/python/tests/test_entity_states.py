@@ -480,9 +480,9 @@ def test_the_checks_pass_sharing_that_no_change_notices(cluster) -> None:
         logs = client.entities(Log, 1, snapshots=1)
         for amount in range(3):
             change(logs, amount=amount)
-        id = client.append(0, "?", append_locks=[waltz.Lock("thing", "a")], labels={"key.0": "a"})
+        id = client.append(0, "?", event="thing", append_locks=[waltz.Lock("thing", "a")], labels={"key.0": "a"})
         logs.repair("a", id, [{"amount": 3}], reason="not JSON")
-        client.append(0, "?", append_locks=[waltz.Lock("thing", "a")], labels={"key.0": "a"})
+        client.append(0, "?", event="thing", append_locks=[waltz.Lock("thing", "a")], labels={"key.0": "a"})
 
 
 class ComputesItsFee(Account):

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from dataclasses import dataclass
 
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
@@ -160,6 +161,22 @@ def test_a_trace_goes_on_in_a_coroutine(cluster, tracer, spans):
     asyncio.run(main())
     for name in ["append", "submit"]:
         assert ancestry(spans, f"applied {name}") == ["waltz.apply", "request", None]
+
+
+def test_a_trace_goes_through_a_decision_on_entities_to_its_job(client, tracer, spans):
+    @dataclass
+    class Counter(waltz.Entity[int]):
+        kind = "counter"
+
+        def apply(self, change: int) -> None:
+            pass
+
+    client.worker("count", events=["counter"])(lambda job: tracer.start_span("handler").end())
+    with tracer.start_as_current_span("request"):
+        client.entities(Counter, 1).decide("a", lambda counter: ([1], None))
+    client.wait_for_jobs(timeout=60)
+    client.close()
+    assert ancestry(spans, "handler") == ["waltz.job", "request", None]
 
 
 def test_a_decision_has_a_span(client, tracer, spans):

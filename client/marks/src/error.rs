@@ -186,13 +186,13 @@ pub enum DeclarationError {
     NoEvent,
     /// The `apply` of a tried decision has written this table.
     #[error(
-        "`apply` writes the table {0}, which is not among the owned tables, so nothing was appended. Add it to them, so that \
+        "`apply` writes the table {0}, which is not among the owned tables. Add it to them, so that \
          other code can't write rows there that a rebuild would lose"
     )]
     UndeclaredTable(String),
     /// The `apply` of a tried decision has left this column to the database, or has drawn from this sequence.
     #[error(
-        "`apply` lets the database generate {0}, so nothing was appended. A retry or a rebuild would generate another \
+        "`apply` lets the database generate {0}. A retry or a rebuild would generate another \
          value, and references would lead to the wrong row. Choose the key in the decision, and put it into the event. If \
          nothing ever refers to the value, add \"{0}\" to the option `generated_columns`"
     )]

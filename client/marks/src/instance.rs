@@ -8,6 +8,7 @@ use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use waltz_core_client::gate::ApplyFault;
 use waltz_core_client::{Events, Pace};
 use waltz_protocol::id::{CreationId, Mark, PartitionId};
 use waltz_protocol::time::Random;
@@ -16,7 +17,7 @@ use crate::batch_limit::BatchLimit;
 use crate::collisions::Collisions;
 use crate::feeds::Feeds;
 use crate::generated_columns::GeneratedColumns;
-use crate::guard::Insert;
+use crate::guard::{Insert, TriedWrites};
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::owned::OwnedTables;
@@ -50,6 +51,10 @@ pub(crate) struct Known {
     pub(crate) feeds: Feeds,
     /// The inserts of `apply` for which the catalog has shown that they generate no key.
     pub(crate) harmless_inserts: BTreeSet<Insert>,
+    /// The writes of committed batches that have been judged, each with its event.
+    pub(crate) judged_writes: BTreeSet<(String, TriedWrites)>,
+    /// The faults among those that the client has not taken yet.
+    pub(crate) apply_faults: Vec<ApplyFault>,
     /// The names that mean an owned table, although the declaration spells it differently.
     pub(crate) owned_spellings: BTreeSet<String>,
     /// The keys that were last read to tell whether a write of `apply` is the cascade of a delete.
@@ -128,6 +133,8 @@ impl Instance {
             is_identified: false,
             feeds: Feeds::default(),
             harmless_inserts: BTreeSet::new(),
+            judged_writes: BTreeSet::new(),
+            apply_faults: Vec::new(),
             owned_spellings: BTreeSet::new(),
             cascade_keys: Constraints::default(),
             may_use_optional_locks: true,

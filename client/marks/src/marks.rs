@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::Duration;
 
+use waltz_core_client::gate::ApplyFault;
 use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, Fingerprint, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
@@ -164,6 +165,11 @@ impl Marks {
     /// Returns for how many transactions [`Guard::request_commit`] has refused the hooks since the last call.
     pub fn take_skipped_hook_count(&self) -> u64 {
         std::mem::take(&mut self.instance.known().feeds.skipped_hooks)
+    }
+
+    /// Returns the events whose `apply` has broken a rule for a committed transaction since the last call.
+    pub fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        std::mem::take(&mut self.instance.known().apply_faults)
     }
 
     /// The latest result of [`Self::identify`].

@@ -58,7 +58,7 @@ fn continuing_groups(group_continues: &[bool], skipped: &[Skipped]) -> Vec<bool>
     flags
 }
 
-/// Whether a database has to apply a record with this event: an erasure or a repair. In a read model, their events are
+/// Whether no operator can skip a record with this event: an erasure or a repair. In a read model, their events are
 /// [`RESOLVED`] with a suffix.
 fn is_mandatory(event: &str) -> bool {
     matches!(event, "waltz-erased" | "waltz-repair")
@@ -73,6 +73,8 @@ pub struct Selection {
     pub(crate) repairs: Vec<(usize, TransactionId)>,
     /// The offsets of all imported rows, ascending.
     imported: Vec<usize>,
+    /// Each event with the offset from which on the transactions have it.
+    events: Vec<(usize, String)>,
     /// The offsets of the records that no operator can skip.
     mandatory: Vec<usize>,
     /// The offsets that [`SkipTransactions`](crate::SkipTransactions) leaves out. Unlike the `skipped`, they have indexes,
@@ -137,6 +139,10 @@ impl Selection {
         contents: impl IntoIterator<Item = (Option<&'a str>, bool)>,
     ) -> Self {
         for (offset, (event, is_imported)) in contents.into_iter().enumerate() {
+            let item = event.unwrap_or(Events::NONE);
+            if self.events.last().is_none_or(|(_, last)| last != item) {
+                self.events.push((offset, item.to_owned()));
+            }
             self.imported.extend(is_imported.then_some(offset));
             self.mandatory.extend(event.is_some_and(is_mandatory).then_some(offset));
         }
@@ -171,6 +177,13 @@ impl Selection {
     pub(crate) fn passed_in(&self, offsets: Range<usize>) -> Vec<(usize, Option<&str>)> {
         let passed = self.passed.iter().map(|(offset, event)| (*offset, event.as_deref()));
         passed.filter(|(at, _)| offsets.contains(at) && !self.has_named(&(*at..at + 1))).collect()
+    }
+
+    /// The event that all transactions at these offsets have, if they have the same one.
+    pub(crate) fn common_event(&self, offsets: &Range<usize>) -> Option<&str> {
+        let next = self.events.partition_point(|(first, _)| *first <= offsets.start);
+        let is_common = self.events.get(next).is_none_or(|(first, _)| *first >= offsets.end);
+        self.events[..next].last().filter(|_| is_common).map(|(_, event)| event.as_str())
     }
 
     pub(crate) fn is_imported(&self, offset: usize) -> bool {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use sqlx::Pool;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::timeout;
+use waltz_client::errors::ApplyFault;
 use waltz_client::trial::{Trial, TrialSettings};
 #[cfg(feature = "entities")]
 use waltz_client::untyped_entities::repairs_of_resolved;
@@ -298,6 +299,10 @@ impl<DB: SqlDatabase, A: SqlApply<DB>> ClientCallbacks for SqlCallbacks<DB, A> {
 
     fn take_skipped_hook_count(&self) -> u64 {
         self.shared.marks.take_skipped_hook_count()
+    }
+
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        self.shared.marks.take_apply_faults()
     }
 
     fn trials(&self) -> Option<TrialSettings> {

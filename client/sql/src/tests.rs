@@ -149,7 +149,7 @@ async fn records_of_waltz_reach_neither_apply_nor_apply_together_and_the_mark_pa
         assert_eq!((applied, ended.is_ok()), (batch.len(), true));
         let stored: Vec<(i64, String)> =
             sqlx::query_as("SELECT * FROM stored ORDER BY id").fetch_all(&pool).await.unwrap();
-        assert_eq!(stored, [1, 7, 8, 9].map(|id| (id, how.to_owned())));
+        assert_eq!(stored, [1, 9].map(|id| (id, how.to_owned())));
         let mark = callbacks.stored_mark(PartitionId(0)).await.unwrap();
         assert_eq!(mark, Some(TransactionId(13).mark()));
     }

@@ -26,4 +26,5 @@ pub(crate) mod telemetry;
 #[cfg(test)]
 mod tests;
 pub(crate) mod trial_delays;
+mod undeclared;
 pub(crate) mod watches;

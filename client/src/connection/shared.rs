@@ -19,6 +19,7 @@ use crate::connection::telemetry::Telemetry;
 use crate::connection::trial_delays::TrialDelays;
 use crate::connection::watches::Watches;
 use crate::values::error::ClientEnd;
+use crate::values::gate::Gate;
 use crate::values::stall::Stalls;
 
 /// What handles read and the driver writes.
@@ -39,6 +40,7 @@ pub(crate) struct Shared {
     pub(crate) changes_to_skip: OnceLock<Vec<SkippedChange>>,
     /// The declaration of the callbacks, if they are a database integration. It is set before the driver starts.
     pub(crate) events: OnceLock<Events>,
+    gate: OnceLock<Gate>,
     pub(crate) database_hold: DatabaseHold,
     pub(crate) entity_client: EntityClient,
     /// The applied mark of each mounted partition.
@@ -81,6 +83,7 @@ impl Shared {
             read_model_kinds: OnceLock::new(),
             changes_to_skip: OnceLock::new(),
             events: OnceLock::new(),
+            gate: OnceLock::new(),
             database_hold: DatabaseHold::default(),
             entity_client: EntityClient::default(),
             marks: HighWaterMarks::default(),
@@ -100,6 +103,11 @@ impl Shared {
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,
         })
+    }
+
+    pub(crate) fn gate(&self) -> Gate {
+        let Some(events) = self.events.get() else { return Gate::default() };
+        self.gate.get_or_init(|| Gate::of_database(events.clone())).clone()
     }
 
     pub(crate) fn read_model_kinds(&self) -> &[String] {

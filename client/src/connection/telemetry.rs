@@ -20,11 +20,19 @@ use crate::connection::notices;
 pub(crate) enum Count {
     Submissions,
     Appends,
+    EntityCalls,
     Executions,
-    Commits,
-    Declined,
-    Failed,
-    InDoubt,
+    AppendCommits,
+    SubmissionCommits,
+    EntityCommits,
+    SubmissionsDeclined,
+    EntityCallsDeclined,
+    AppendsFailed,
+    SubmissionsFailed,
+    EntityCallsFailed,
+    AppendsInDoubt,
+    SubmissionsInDoubt,
+    EntityCallsInDoubt,
     Conflicts,
     LostAttempts,
     Refusals,
@@ -39,6 +47,37 @@ pub(crate) enum Count {
     TrialRollbacks,
     DiscardedResults,
     RefusedSnapshots,
+}
+
+impl Count {
+    /// The value of its label `kind`, if it counts an outcome.
+    fn kind(self) -> Option<&'static str> {
+        match self {
+            Self::AppendCommits | Self::AppendsFailed | Self::AppendsInDoubt => Some("append"),
+            Self::SubmissionCommits
+            | Self::SubmissionsDeclined
+            | Self::SubmissionsFailed
+            | Self::SubmissionsInDoubt => Some("submission"),
+            Self::EntityCommits
+            | Self::EntityCallsDeclined
+            | Self::EntityCallsFailed
+            | Self::EntityCallsInDoubt => Some("entity"),
+            _ => None,
+        }
+    }
+}
+
+/// The calls whose ends the driver counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    Append,
+    Submission,
+}
+
+impl CallKind {
+    fn pick(self, of_append: Count, of_submission: Count) -> Count {
+        if self == Self::Append { of_append } else { of_submission }
+    }
 }
 
 const COUNTS: usize = Count::RefusedSnapshots as usize + 1;
@@ -57,32 +96,39 @@ const fn seconds(name: &'static str, meaning: &'static str) -> Described {
     Described { name, unit: Unit::Seconds, meaning }
 }
 
+const COMMITS: Described =
+    counts("waltz_client_commits_total", "Calls that were committed; by `kind`");
+const DECLINED: Described =
+    counts("waltz_client_declined_total", "Calls that only read, or declined to append; by `kind`");
+const FAILED: Described = counts(
+    "waltz_client_failed_total",
+    "Calls that failed or timed out, and are definitely not in the log; by `kind`",
+);
+const IN_DOUBT: Described =
+    counts("waltz_client_in_doubt_total", "Calls that ended in doubt; by `kind`");
+
 const COUNTERS: [(Count, Described); COUNTS] = [
     (Count::Submissions, counts("waltz_client_submissions_total", "Contexts that were submitted")),
     (Count::Appends, counts("waltz_client_appends_total", "Appends called without a context")),
     (
+        Count::EntityCalls,
+        counts("waltz_client_entity_calls_total", "Reads of entities, and decisions on them"),
+    ),
+    (
         Count::Executions,
         counts("waltz_client_executions_total", "Executions of contexts, including retries"),
     ),
-    (
-        Count::Commits,
-        counts("waltz_client_commits_total", "Contexts and appends that were committed"),
-    ),
-    (
-        Count::Declined,
-        counts("waltz_client_declined_total", "Contexts that ended because they declined"),
-    ),
-    (
-        Count::Failed,
-        counts(
-            "waltz_client_failed_total",
-            "Contexts and appends that failed and are definitely not in the log",
-        ),
-    ),
-    (
-        Count::InDoubt,
-        counts("waltz_client_in_doubt_total", "Contexts and appends that ended in doubt"),
-    ),
+    (Count::AppendCommits, COMMITS),
+    (Count::SubmissionCommits, COMMITS),
+    (Count::EntityCommits, COMMITS),
+    (Count::SubmissionsDeclined, DECLINED),
+    (Count::EntityCallsDeclined, DECLINED),
+    (Count::AppendsFailed, FAILED),
+    (Count::SubmissionsFailed, FAILED),
+    (Count::EntityCallsFailed, FAILED),
+    (Count::AppendsInDoubt, IN_DOUBT),
+    (Count::SubmissionsInDoubt, IN_DOUBT),
+    (Count::EntityCallsInDoubt, IN_DOUBT),
     (
         Count::Conflicts,
         counts("waltz_client_conflicts_total", "Attempts that failed because a lock was changed"),
@@ -95,7 +141,7 @@ const COUNTERS: [(Count, Described); COUNTS] = [
         Count::Refusals,
         counts(
             "waltz_client_refusals_total",
-            "Calls refused by a server, for exceeding a limit, or because too many were pending",
+            "Calls refused by a server, for a rule or a limit, or because too many were pending",
         ),
     ),
     (
@@ -178,6 +224,14 @@ const APPEND: Described = seconds(
     "waltz_client_append_duration_seconds",
     "Latency of committed appends, including the attempt to apply them",
 );
+const ENTITY_CALL: Described = seconds(
+    "waltz_client_entity_call_duration_seconds",
+    "Latency of calls on entities, whatever their outcome",
+);
+const ENTITY_LOAD: Described = seconds(
+    "waltz_client_entity_load_duration_seconds",
+    "Time to read the history of an entity that is not cached",
+);
 const EXECUTION: Described =
     seconds("waltz_client_execution_duration_seconds", "Time to execute a context once");
 const APPLY: Described = seconds("waltz_client_apply_duration_seconds", "Time to apply one batch");
@@ -217,6 +271,10 @@ pub(crate) struct Telemetry {
     pub(crate) submissions: Histogram,
     /// How long committed appends took.
     pub(crate) appends: Histogram,
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities record it"))]
+    pub(crate) entity_calls: Histogram,
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only entities record it"))]
+    pub(crate) entity_loads: Histogram,
     /// How long executions took.
     pub(crate) executions: Histogram,
     /// How long applying batches took.
@@ -230,9 +288,9 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     /// Describes and registers everything with the recorder that is installed now, if one is.
     pub(crate) fn register(aloud: bool) -> Self {
-        let counters = COUNTERS.map(|(_, Described { name, unit, meaning })| {
+        let counters = COUNTERS.map(|(count, Described { name, unit, meaning })| {
             describe_counter!(name, unit, meaning);
-            counter!(name)
+            count.kind().map_or_else(|| counter!(name), |kind| counter!(name, "kind" => kind))
         });
         let histogram = |Described { name, unit, meaning }| {
             describe_histogram!(name, unit, meaning);
@@ -250,6 +308,8 @@ impl Telemetry {
             pending: gauge!(PENDING.name),
             submissions: histogram(SUBMISSION),
             appends: histogram(APPEND),
+            entity_calls: histogram(ENTITY_CALL),
+            entity_loads: histogram(ENTITY_LOAD),
             executions: histogram(EXECUTION),
             applies: histogram(APPLY),
             aloud,
@@ -264,6 +324,8 @@ impl Telemetry {
             pending: Gauge::noop(),
             submissions: Histogram::noop(),
             appends: Histogram::noop(),
+            entity_calls: Histogram::noop(),
+            entity_loads: Histogram::noop(),
             executions: Histogram::noop(),
             applies: Histogram::noop(),
             aloud: false,
@@ -318,9 +380,11 @@ impl Telemetry {
         }
     }
 
-    /// Counts a call that was refused because too many were pending.
-    pub(crate) fn turned_away(&self, call: Count) {
-        for count in [call, Count::Refusals, Count::Failed] {
+    /// Counts a call that was refused before it was queued.
+    pub(crate) fn turned_away(&self, kind: CallKind) {
+        let call = kind.pick(Count::Appends, Count::Submissions);
+        let failed = kind.pick(Count::AppendsFailed, Count::SubmissionsFailed);
+        for count in [call, Count::Refusals, failed] {
             self.add(count, 1);
         }
     }
@@ -336,20 +400,21 @@ impl Tally {
     }
 
     /// Counts a call that has ended without being applied. A context's conflicts were already counted when they
-    /// occurred.
-    pub(crate) fn ended(&mut self, ending: &Ending) {
-        let end = match ending {
-            Ending::Committed(_) => Count::Commits,
-            Ending::Ignored => Count::Declined,
-            Ending::InDoubt(_) => Count::InDoubt,
-            Ending::Failed(failure) => {
-                match failure {
-                    Failure::Lost => self.add(Count::LostAttempts, 1),
-                    Failure::Refused(_) | Failure::Record(_) => self.add(Count::Refusals, 1),
-                    _ => {}
-                }
-                Count::Failed
+    /// occurred. An append of the client itself has no `kind`.
+    pub(crate) fn ended(&mut self, kind: Option<CallKind>, ending: &Ending) {
+        match ending {
+            Ending::Failed(Failure::Lost) => self.add(Count::LostAttempts, 1),
+            Ending::Failed(Failure::Refused(_) | Failure::Record(_)) => {
+                self.add(Count::Refusals, 1)
             }
+            _ => {}
+        }
+        let Some(kind) = kind else { return };
+        let end = match ending {
+            Ending::Committed(_) => kind.pick(Count::AppendCommits, Count::SubmissionCommits),
+            Ending::Ignored => Count::SubmissionsDeclined,
+            Ending::InDoubt(_) => kind.pick(Count::AppendsInDoubt, Count::SubmissionsInDoubt),
+            Ending::Failed(_) => kind.pick(Count::AppendsFailed, Count::SubmissionsFailed),
         };
         self.add(end, 1);
     }

@@ -17,6 +17,8 @@ pub(super) struct Attachments {
     built: Built,
     /// How many locks the first transaction has of its entities.
     own_locks: usize,
+    /// How many of those have an alias.
+    own_aliases: usize,
     /// Whether the decision has added a label, a tag or a lock to that transaction.
     is_decorated: bool,
 }
@@ -42,7 +44,8 @@ impl Attachments {
         let mut labels = first.labels.clone().without_condition();
         labels.preceding.clear();
         let is_decorated = first.locks.len() > own_locks || labels != blank.labels;
-        Ok(Some(Self { built, own_locks, is_decorated }))
+        let own_aliases = blank.stored_locks().count() - own_locks;
+        Ok(Some(Self { built, own_locks, own_aliases, is_decorated }))
     }
 
     pub(super) fn draft(&self) -> &Draft {
@@ -54,7 +57,21 @@ impl Attachments {
     }
 
     fn locks(&self) -> impl Iterator<Item = (LockKind, LockId)> {
-        self.built.draft.stored_locks().skip(self.own_locks)
+        self.attached(self.built.draft.stored_locks(), |_| true)
+    }
+
+    /// Leaves out the entities' own locks, and their aliases, which follow the first transaction's locks. `locks` has the
+    /// group's locks of the kinds that `is_listed` accepts.
+    fn attached<T>(
+        &self,
+        locks: impl Iterator<Item = T>,
+        is_listed: fn(LockKind) -> bool,
+    ) -> impl Iterator<Item = T> {
+        let first = self.built.draft.members().next().expect("a group has a member");
+        let listed = first.locks.iter().filter(|(kind, _)| is_listed(*kind)).count();
+        let aliases = listed..listed + self.own_aliases;
+        let others = locks.enumerate().skip(self.own_locks);
+        others.filter(move |(index, _)| !aliases.contains(index)).map(|(_, lock)| lock)
     }
 
     pub(super) fn is_conditional(&self) -> bool {
@@ -78,7 +95,7 @@ impl Attachments {
         subject: &Subject,
     ) -> Result<(), EntityError> {
         let Built { draft, computed_at, unless } = &self.built;
-        let locks = draft.checked_locks().skip(self.own_locks);
+        let locks = self.attached(draft.checked_locks(), LockKind::checks);
         let query = locks.map(Query::conflicting).chain(unless.clone()).reduce(Query::or);
         let Some((query, after)) = query.zip(computed_at.filter(|mark| *mark < subject.at)) else {
             return Ok(());

@@ -25,6 +25,9 @@ pub(super) struct Cursor {
     pub(super) mark: Mark,
     /// The last transaction that changed the entity's lock.
     pub(super) changed_at: Mark,
+    /// The last change that the cursor has passed, and the client that has appended it.
+    pub(super) version: Mark,
+    pub(super) author: Option<ClientId>,
     pub(super) claims: Claims,
     /// The log that was read.
     pub(super) log: Option<CreationId>,
@@ -126,11 +129,15 @@ impl Cursor {
                 }
             }
             let client = transaction.req_id().client;
+            let has_changes = advance.changes.len() > advance.origins.len();
             match lease {
-                Some(lease) => self.claims.on_claim(Claim { id, client, lease }),
-                None => self
-                    .claims
-                    .on_transaction(client, advance.changes.len() > advance.origins.len()),
+                Some(lease) => {
+                    self.claims.on_claim(Claim { id, client: format::claimant(transaction), lease })
+                }
+                None => self.claims.on_transaction(client, has_changes),
+            }
+            if has_changes {
+                (self.version, self.author) = (id.mark(), Some(client));
             }
             advance.origins.resize(advance.changes.len(), id);
             self.changed(id.mark(), transaction.fed_bytes());
@@ -182,8 +189,17 @@ impl Cursor {
     }
 
     /// Notes that the state includes a decision of this client, whose transaction has so many bytes of changes.
-    pub(super) fn committed(&mut self, id: TransactionId, client: ClientId, bytes: usize) {
+    pub(super) fn committed(
+        &mut self,
+        id: TransactionId,
+        client: ClientId,
+        bytes: usize,
+        has_changes: bool,
+    ) {
         self.changed(id.mark(), bytes);
+        if has_changes {
+            (self.version, self.author) = (id.mark(), Some(client));
+        }
         self.claims.on_transaction(client, true);
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use super::staging::Staging;
 use super::store::Store;
 use super::subject::Member;
 use crate::connection::client::Client;
+use crate::connection::telemetry::Count;
 use crate::reading::history::HistoryOptions;
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, FeedError, RefusedAppend};
@@ -55,6 +57,8 @@ pub struct CallOptions {
     pub staging: Option<Arc<Staging>>,
     /// See [`Entities::with_timeout`](crate::Entities::with_timeout).
     pub timeout: Option<Duration>,
+    /// The labels that carry the caller's trace, for all transactions of the decision.
+    pub trace: Vec<(String, String)>,
 }
 
 impl Engine {
@@ -139,34 +143,73 @@ impl Engine {
 async fn call(
     targets: &[Target<'_>],
     decision: Option<Arc<dyn Decision>>,
-    CallOptions { request, staging, timeout }: CallOptions,
+    options: CallOptions,
 ) -> Result<Option<Earlier>, EntityError> {
     let first =
         targets.first().ok_or_else(|| EntityError::Invalid("it has no entity".to_owned()))?;
-    let (kind, partition) = (first.engine.kind(), first.partition());
-    let deadline = timeout.map(|timeout| kind.client.clock.now() + timeout);
     check_targets(targets)?;
+    let entities = targets.iter().map(|target| (target.engine.0.clone(), target.key));
+    call_in(first.partition(), entities.collect(), decision, options).await
+}
+
+/// Runs a call on distinct entities of one client and partition, each given by its store and its key, and counts it.
+pub(super) async fn call_in(
+    partition: PartitionId,
+    entities: Vec<(Arc<Store>, &str)>,
+    decision: Option<Arc<dyn Decision>>,
+    CallOptions { request, staging, timeout, trace }: CallOptions,
+) -> Result<Option<Earlier>, EntityError> {
+    let (first, first_key) = entities[0].clone();
+    let kind @ Kind { owner, client, .. } = &first.kind;
+    let began = client.clock.now();
     if let Some(staging) = &staging {
-        staging.admit(kind.owner.id(), partition, first.key)?;
+        staging.admit(owner.id(), partition, first_key)?;
     }
-    let members: Arc<[Member]> = targets.iter().map(Target::member).collect();
-    let entity = |(target, member): (&Target<'_>, &Member)| Entity {
+    let member = |(store, key): &(Arc<Store>, &str)| Member {
+        kind: store.kind.text.clone(),
+        key: (*key).into(),
+        lock: store.kind.name(key).exact_lock(),
+    };
+    let members: Arc<[Member]> = entities.iter().map(member).collect();
+    let stores = Vec::from_iter(entities.into_iter().map(|(store, _)| store));
+    let entity = |(store, member): (&Arc<Store>, &Member)| Entity {
         lock: member.lock.id(),
-        handle: target.engine.0.cache.number,
+        handle: store.cache.number,
         key: member.key.clone(),
     };
-    let entities = targets.iter().zip(&*members).map(entity).collect();
-    let stores = targets.iter().map(|target| target.engine.0.clone()).collect();
+    let writes = Arc::<AtomicBool>::default();
     let call = Call {
+        entities: stores.iter().zip(&*members).map(entity).collect(),
         members,
-        entities,
         stores,
         decision,
         request_text: request.as_ref().and_then(Request::text),
         request: request.map(Request::into_name).transpose()?,
         staging,
+        trace,
+        gate: owner.shared.gate().for_caller(),
+        writes: writes.clone(),
     };
-    Err(match Driver::of(kind, partition).call(call, deadline).await {
+    let telemetry = &owner.shared.telemetry;
+    telemetry.add(Count::EntityCalls, 1);
+    let deadline = timeout.map(|timeout| began + timeout);
+    let result = result_of(Driver::of(kind, partition).call(call, deadline).await, partition);
+    let end = match &result {
+        Ok(None) if writes.load(Ordering::Relaxed) => Count::EntityCommits,
+        Ok(_) => Count::EntityCallsDeclined,
+        Err(error) if error.is_in_doubt() => Count::EntityCallsInDoubt,
+        Err(_) => Count::EntityCallsFailed,
+    };
+    telemetry.add(end, 1);
+    telemetry.entity_calls.record(client.clock.now().since(began));
+    result
+}
+
+fn result_of(
+    answer: Answer<EntityError>,
+    partition: PartitionId,
+) -> Result<Option<Earlier>, EntityError> {
+    Err(match answer {
         Answer::Final => return Ok(None),
         Answer::Repeated(earlier) => return Ok(Some(earlier)),
         Answer::Reused(id) => EntityError::Reused(id),
@@ -212,15 +255,6 @@ impl Target<'_> {
 
     fn name(&self) -> (&str, &str) {
         (&self.engine.kind().text, self.key)
-    }
-
-    fn member(&self) -> Member {
-        let kind = self.engine.kind();
-        Member {
-            kind: kind.text.clone(),
-            key: self.key.into(),
-            lock: kind.name(self.key).exact_lock(),
-        }
     }
 
     /// Replaces the entity's changes in the transaction that blocks it.

@@ -236,6 +236,12 @@ impl Classify for EntityError {
     }
 }
 
+impl waltz_entities::Failure for EntityError {
+    fn is_outage(&self) -> bool {
+        matches!(self, Self::Read(FeedError::TimedOut(_)) | Self::NotFed(_))
+    }
+}
+
 impl EntityError {
     /// Returns whether the changes may have been committed despite the error. It is safe to repeat a decision that has
     /// a [request name](crate::EntityDecision::request).

@@ -3,7 +3,7 @@
 //! | event | locks | labels | data |
 //! |---|---|---|---|
 //! | `KIND` | writes `KIND=key` of each entity | `key.0`, `key.1`, … | a batch of changes as JSON |
-//! | `waltz-claim` | appends to the locks of entities | `lease` | an empty batch |
+//! | `waltz-claim` | appends to the locks of entities | `lease`, `for` | an empty batch |
 //! | `waltz-claim`, as a place | appends to `waltz-place=KIND/key` | `kind`, `of`, `partition` | an empty batch |
 //! | `waltz-repair` | appends to `KIND=key` | `kind`, `key.0`, `replaces` | a batch: a note, then the new changes with header 1 |
 //! | `waltz-snapshot` | appends to `waltz-snapshot=KIND/version/key` | `of`, `next`, `fields`, `code` | the state as JSON |
@@ -11,7 +11,9 @@
 //!
 //! Changes in one atomic group also have the label `waltz-part`, and the last one may read further locks; see
 //! `driver/group.rs`. `request.rs` has the labels of named decisions. A claim's `lease` is in milliseconds, and versions
-//! up to 0.1.5 did not write it. The layout is that of the newest record in partition 0. `placement.rs` explains places.
+//! up to 0.1.5 did not write it. With `for=remote`, it belongs to all callers without the entity's code, and not to
+//! the client that has appended it. Changes and repairs have [aliases](waltz_protocol::locks) from 0.3 on.
+//! The layout is that of the newest record in partition 0. `placement.rs` explains places.
 //! A snapshot's `of` is the key of its lock, and `next` is the first transaction that its state does not include.
 //! `fields` is a hash of the state's fields, which versions 0.1.1 to 0.1.4 did not write; see `snapshots.rs`.
 //! A snapshot that serves only the code that wrote it has `code` in place of the version, and that code's hash in `code`.
@@ -46,7 +48,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 use waltz_core_client::Draft;
-use waltz_protocol::id::{Mark, TransactionId};
+use waltz_entities::ANY_REMOTE_CALLER;
+use waltz_protocol::id::{ClientId, Mark, TransactionId};
 use waltz_protocol::locks::{LockId, PartitionLocalLock};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
@@ -59,12 +62,12 @@ use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
 pub(super) const CLAIM: &str = "waltz-claim";
-pub(super) const REPAIR: &str = "waltz-repair";
+pub(super) const REPAIR: &str = waltz_core_client::REPAIR;
 pub(super) const SNAPSHOT: &str = "waltz-snapshot";
 pub(crate) const LAYOUT: &str = "waltz-layout";
 
 /// The label that names the only kind of entities that a transaction changes.
-pub(crate) const CHANGES: &str = "waltz-changes";
+pub(crate) const CHANGES: &str = waltz_core_client::gate::CHANGES_LABEL;
 
 /// Why a read model can't use a change.
 pub(super) const NO_KEY: &str = "no label key.0 says which entity it changes";
@@ -76,6 +79,8 @@ const REASON: &str = "reason: ";
 
 /// The label of a layout record that begins the stricter rule, and its text.
 pub(super) const DECLARED: (&str, &str) = ("changes", "declared");
+/// The label of a claim for [`ANY_REMOTE_CALLER`], and its text.
+const FOR_REMOTE: (&str, &str) = ("for", "remote");
 /// How long versions up to 0.1.5 respect a claim.
 const UNSTATED_LEASE: Duration = Duration::from_millis(20);
 
@@ -116,7 +121,7 @@ pub(super) const UNDECLARED: &str =
     "it changes the entity's lock, but no label key.N has the entity's key";
 
 pub(super) fn lock_of(name: &str, key: &str) -> PartitionLocalLock {
-    PartitionLocalLock::keyed(name, key).without_alias()
+    PartitionLocalLock::keyed(name, key)
 }
 
 /// The identity of an entity.
@@ -332,10 +337,20 @@ pub(super) fn changing(kind: &str, keys: &[String], changes: Batch) -> AppendReq
 pub(super) fn claiming(
     locks: impl IntoIterator<Item = PartitionLocalLock>,
     lease: Duration,
+    is_for_remote: bool,
 ) -> AppendRequest {
     let request =
         AppendRequest::new(Batch::new()).event(CLAIM).label("lease", lease.as_millis().to_string());
+    let request = if is_for_remote { request.label(FOR_REMOTE.0, FOR_REMOTE.1) } else { request };
     locks.into_iter().fold(request, AppendRequest::append_lock)
+}
+
+/// Whose turn a claim asks for.
+pub(super) fn claimant(claim: &Transaction) -> ClientId {
+    match claim.label(FOR_REMOTE.0) == Some(FOR_REMOTE.1) {
+        true => ANY_REMOTE_CALLER,
+        false => claim.req_id().client,
+    }
 }
 
 /// The distinct keys in a transaction's labels whose entities of this kind it changes.
@@ -547,7 +562,11 @@ mod tests {
         };
         let requests = [
             changing("account", &keys, batch),
-            claiming(keys.iter().map(|key| lock_of("account", key)), Duration::from_millis(50)),
+            claiming(
+                keys.iter().map(|key| lock_of("account", key)),
+                Duration::from_millis(50),
+                false,
+            ),
             name.repairing(TransactionId(3), &["7".into()], "typo"),
             SnapshotName::new(name, Some(2)).request(
                 "{}".into(),
@@ -568,6 +587,7 @@ mod tests {
             layout(Some(Home::Before("/")), Some(("a/1", "a"))).request("account", false),
             layout(Some(Home::Constant("bank")), Some(("a", "bank"))).request("account", true),
             placing(name, PartitionId(3)),
+            claiming([name.exact_lock()], Duration::from_millis(50), true),
         ];
         let lines = requests.map(|request| {
             let one =

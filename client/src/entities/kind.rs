@@ -22,6 +22,8 @@ pub(super) struct Kind {
     pub(super) planted: Planted,
     /// Whether the owner's read model gets the changes of this type.
     pub(super) has_read_model: bool,
+    /// `false` for the entities of `codeless.rs`.
+    pub(super) has_code: bool,
 }
 
 impl Kind {
@@ -34,6 +36,7 @@ impl Kind {
             model,
             partitions,
             planted: Planted::NONE,
+            has_code: true,
         }
     }
 

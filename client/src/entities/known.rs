@@ -12,6 +12,7 @@ use waltz_protocol::query::Query;
 
 use super::cursor::{Advance, Cursor};
 use super::error::EntityError;
+use super::head::Head;
 use super::kind::Kind;
 use super::layout::RecordedLayout;
 use super::model::{Rejected, State};
@@ -41,7 +42,8 @@ pub(super) struct Known {
 impl Known {
     /// An entity of which nothing was read.
     pub(super) fn new(kind: &Kind, partition: PartitionId, key: Arc<str>) -> Self {
-        let lock = kind.name(&key).exact_lock();
+        // Only a change needs the alias.
+        let lock = kind.name(&key).exact_lock().without_alias();
         let watch = Watch::new(&kind.client, (partition, lock.id()));
         Self {
             partition,
@@ -86,6 +88,38 @@ impl Known {
             self.reset(kind);
         }
         self.cursor.log = feed.log;
+        let began = kind.client.clock.now();
+        let read = match kind.has_code {
+            true => self.read_history(kind, snapshots, feed).await,
+            false => Box::pin(self.read_version(kind, feed)).await,
+        };
+        kind.owner.shared.telemetry.entity_loads.record(kind.client.clock.now().since(began));
+        read
+    }
+
+    /// Reads only the end of the history, which is all that an entity without code needs.
+    async fn read_version(&mut self, kind: &Kind, feed: FeedPlace) -> Result<Mark, EntityError> {
+        let (client, partition) = (&kind.client, self.partition);
+        let only_end = self.cursor.history_options().limit(0);
+        let end = client.history_with(partition, &Query::new(), only_end).await?.newest;
+        let head = Head::read(client, partition, kind.name(&self.key), end).await?;
+        head.certain_version()?;
+        if let Some((id, reason)) = head.obstacle {
+            return Err(EntityError::Unreadable { partition, id, reason });
+        }
+        self.cursor = head.cursor;
+        (self.cursor.mark, self.cursor.log) = (end, feed.log);
+        self.cursor.join(feed);
+        self.state = Some(kind.model.initial().await?);
+        Ok(end)
+    }
+
+    async fn read_history(
+        &mut self,
+        kind: &Kind,
+        snapshots: Option<&Snapshots>,
+        feed: FeedPlace,
+    ) -> Result<Mark, EntityError> {
         let query = Query::new().lock(self.lock.id());
         let mut end = None;
         loop {

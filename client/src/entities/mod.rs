@@ -32,11 +32,13 @@ mod api;
 mod attachments;
 mod cache;
 mod checks;
+mod codeless;
 mod cursor;
 mod driver;
 mod engine;
 mod error;
 pub(crate) mod format;
+mod head;
 mod home;
 pub(crate) mod inspect;
 mod json;
@@ -56,6 +58,7 @@ pub(crate) mod staging;
 mod store;
 mod subject;
 mod waiting;
+mod walk;
 
 pub use api::{
     Answer, Entities, Entity, EntityDecision, EntityRef, EntitySet, Evolution, decode_change,

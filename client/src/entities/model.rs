@@ -5,6 +5,8 @@ use std::fmt;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use serde::de::IgnoredAny;
+use waltz_protocol::id::Mark;
 
 use super::error::EntityError;
 use super::home::Home;
@@ -32,6 +34,8 @@ pub struct Proposal {
     pub answer: Option<String>,
     /// Whether it is a condition that the state does not meet yet.
     pub waits: bool,
+    /// See [`waltz_entities::Proposal::lost_after`].
+    pub lost_after: Option<Mark>,
 }
 
 /// A change that the application can't decode or apply.
@@ -166,6 +170,9 @@ pub trait Decision: Any + Send + Sync {
     /// Runs the function. If it declines or fails, it has no changes and attaches only its request names. An error means
     /// that the function could not be given the states.
     fn run<'a>(&'a self, states: &'a [&'a State], subject: &'a Subject) -> Called<'a, Proposal>;
+
+    /// Gets the new versions after a commit, if the entities have no code.
+    fn on_commit(&self, _: &Subject) {}
 }
 
 /// Turns the error of [`Model::try_copy`] into the refusal of a change. Every instance copies a state before it changes
@@ -182,6 +189,14 @@ pub fn uncopyable(error: EntityError) -> EntityError {
 /// Checks that every language can parse a change.
 pub(super) fn check_json(change: &[u8]) -> Result<(), EntityError> {
     json::check(change).map_err(unwritable)
+}
+
+/// Why a stored change is not JSON, if it is not.
+pub(super) fn fault_of(change: &[u8]) -> Option<String> {
+    match str::from_utf8(change) {
+        Ok(text) => serde_json::from_str::<IgnoredAny>(text).err().map(|error| error.to_string()),
+        Err(error) => Some(error.to_string()),
+    }
 }
 
 pub(super) fn unwritable(reason: impl fmt::Display) -> EntityError {

@@ -25,13 +25,14 @@ const FINGERPRINT_BYTES: usize = 16;
 pub struct Request {
     name: String,
     fingerprint: Option<String>,
+    is_strict: bool,
 }
 
 impl Request {
     /// Takes a name as [`RequestName::new`] does. The log also stores the name's text, which every reader can see and
     /// nobody can erase, so keep personal data out of it.
     pub fn new(name: impl Into<String>) -> Self {
-        Self { name: name.into(), fingerprint: None }
+        Self { name: name.into(), fingerprint: None, is_strict: false }
     }
 
     /// Adds what the request asks for, such as its body. A request that has this name and another fingerprint then fails
@@ -42,6 +43,13 @@ impl Request {
             .chain_update(&self.name);
         let hash = salted.chain_update(contents).finalize();
         Self { fingerprint: Some(hex::encode(&hash[..FINGERPRINT_BYTES])), ..self }
+    }
+
+    /// Makes the request a repeat only of an attempt that has the same fingerprint, and not of one without any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn strict(self) -> Self {
+        Self { is_strict: true, ..self }
     }
 
     /// The name, if it is short enough to be stored.
@@ -56,7 +64,8 @@ impl Request {
                 "its request name is empty; give each request its own name".to_owned(),
             ));
         }
-        Ok(Name { lock: RequestName::new(&self.name).lock, fingerprint: self.fingerprint })
+        let Self { name, fingerprint, is_strict } = self;
+        Ok(Name { lock: RequestName::new(&name).lock, fingerprint, is_strict })
     }
 }
 
@@ -73,7 +82,7 @@ pub(super) fn naming(
     text: Option<String>,
     answer: Option<String>,
 ) -> AppendRequest {
-    for Name { lock, fingerprint } in names {
+    for Name { lock, fingerprint, .. } in names {
         request = request.write_lock(*lock);
         request =
             fingerprint.iter().fold(request, |request, hash| request.label(FINGERPRINT, hash));

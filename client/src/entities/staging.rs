@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use waltz_entities::{Job, JobId};
+use waltz_entities::{Earlier, Job, JobId, Name};
 use waltz_protocol::codec::hash::stable_hash;
-use waltz_protocol::id::{ClientId, Mark, PartitionId};
+use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
 use waltz_protocol::locks::PartitionLocalLock;
 use waltz_protocol::query::Query;
 
@@ -13,12 +13,15 @@ use super::error::EntityError;
 use super::subject::Subject;
 use crate::connection::client::Client;
 use crate::values::context::AppendRequest;
+use crate::values::transaction::Transaction;
 
 /// The decisions of one attempt at a job.
 pub struct Staging {
     id: JobId,
     client: ClientId,
     partition: PartitionId,
+    /// The transaction that has caused the job.
+    cause: TransactionId,
     state: Mutex<State>,
 }
 
@@ -28,6 +31,9 @@ struct State {
     conflicts: u32,
     /// Whether the final decision has been executed.
     was_reopened: bool,
+    /// Whether the final decision is running in a trial, where it can't use entities, and whether it has tried to.
+    is_in_trial: bool,
+    was_used_in_trial: bool,
     /// Frees the entities that the job keeps.
     on_end: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -41,6 +47,8 @@ pub(crate) struct Staged {
     pub(crate) at: Option<Mark>,
     /// The entities whose changes are in `request`.
     changed: Vec<PartitionLocalLock>,
+    /// The request names in `request`, each with what a repeat learns.
+    names: Vec<(PartitionLocalLock, Earlier)>,
 }
 
 /// The attempt's own reference to its decisions. Dropping it refuses all later ones, and frees the job's entities for
@@ -50,11 +58,24 @@ pub(crate) struct OpenStaging(pub(crate) Arc<Staging>);
 #[cfg_attr(not(feature = "workers"), expect(dead_code, reason = "only jobs stage decisions"))]
 impl OpenStaging {
     /// `job` is the id that all attempts of the job have. `conflicts` counts those of the earlier attempts.
-    pub(crate) fn new(client: &Client, partition: PartitionId, job: &str, conflicts: u32) -> Self {
+    pub(crate) fn new(client: &Client, cause: &Transaction, job: &str, conflicts: u32) -> Self {
         let id = JobId(stable_hash(job.bytes()));
-        let state =
-            State { staged: Some(Staged::default()), conflicts, was_reopened: false, on_end: None };
-        Self(Arc::new(Staging { id, client: client.id(), partition, state: Mutex::new(state) }))
+        let state = State {
+            staged: Some(Staged::default()),
+            conflicts,
+            was_reopened: false,
+            is_in_trial: false,
+            was_used_in_trial: false,
+            on_end: None,
+        };
+        let (partition, cause) = (cause.partition(), cause.id());
+        Self(Arc::new(Staging {
+            id,
+            client: client.id(),
+            partition,
+            cause,
+            state: Mutex::new(state),
+        }))
     }
 
     /// Leaves the job's entities to its next attempt, or else to the end of their lease.
@@ -68,10 +89,18 @@ impl OpenStaging {
     }
 
     /// Starts with nothing staged, for an execution of the job's final decision. Each further one follows a conflict.
-    pub(crate) fn reopen(&self) {
+    pub(crate) fn reopen(&self, is_in_trial: bool) {
         let state = &mut *self.0.state();
-        state.staged = Some(Staged::default());
-        state.conflicts += u32::from(std::mem::replace(&mut state.was_reopened, true));
+        state.is_in_trial = is_in_trial;
+        if !is_in_trial {
+            state.staged = Some(Staged::default());
+            state.conflicts += u32::from(std::mem::replace(&mut state.was_reopened, true));
+        }
+    }
+
+    /// Whether the final decision has to run outside of a trial.
+    pub(crate) fn was_used_in_trial(&self) -> bool {
+        self.0.state().was_used_in_trial
     }
 }
 
@@ -106,6 +135,12 @@ impl Staging {
             let key = key.to_owned();
             let job = self.partition;
             return Err(EntityError::OutsideJob { key, partition, job });
+        }
+        let state = &mut *self.state();
+        if state.is_in_trial {
+            state.was_used_in_trial = true;
+            let reason = "it runs in a trial; Waltz discards this run of the final decision, and starts another outside of it";
+            return Err(EntityError::Invalid(reason.to_owned()));
         }
         Ok(())
     }
@@ -142,17 +177,26 @@ impl Staging {
     }
 
     /// Stages a decision. Even if the decision appends nothing, the job's result depends on the states that it has read.
+    ///
+    /// If an earlier decision of the job has one of its names, this stages nothing and returns that. The earlier one has no
+    /// transaction yet, so the job's own stands for it.
     pub(super) fn add(
         &self,
         subject: &Subject,
         request: Option<AppendRequest>,
         changed: impl Iterator<Item = PartitionLocalLock>,
         unless: Option<Query>,
-    ) -> Result<(), EntityError> {
+        (names, answer): (Vec<Name>, Option<String>),
+    ) -> Result<Option<(PartitionLocalLock, Earlier)>, EntityError> {
         let Some(staged) = &mut self.state().staged else {
-            let reason = "its job has ended; decide before the handler returns, or in the final decision of a client without trials";
+            let reason =
+                "its job has ended; decide before the handler returns, or in its final decision";
             return Err(EntityError::Invalid(reason.to_owned()));
         };
+        let is_repeated = |lock| names.iter().any(|name| name.lock.has_key_of(lock));
+        if let Some(earlier) = staged.names.iter().find(|(lock, _)| is_repeated(*lock)) {
+            return Ok(Some(earlier.clone()));
+        }
         let is_changed = |lock| staged.changed.iter().any(|other| other.has_key_of(lock));
         if let Some(member) = subject.members.iter().find(|member| is_changed(member.lock)) {
             return Err(EntityError::Invalid(format!(
@@ -161,12 +205,17 @@ impl Staging {
             )));
         }
         staged.changed.extend(changed);
+        for Name { lock, fingerprint, .. } in names.into_iter().filter(|_| request.is_some()) {
+            staged
+                .names
+                .push((lock, Earlier { id: self.cause, fingerprint, answer: answer.clone() }));
+        }
         let entities = subject.members.iter().map(|member| Query::new().lock(member.lock));
         staged.unless = entities.chain(unless).chain(staged.unless.take()).reduce(Query::or);
         let requests = staged.request.take().into_iter().chain(request);
         staged.request = requests.reduce(AppendRequest::followed_by);
         staged.at = staged.at.into_iter().chain([subject.at]).min();
-        Ok(())
+        Ok(None)
     }
 }
 

@@ -25,6 +25,16 @@ pub struct Subject {
     pub(super) partition: PartitionId,
     pub(super) at: Mark,
     pub(super) members: Arc<[Member]>,
+    /// The version of each member, if they have no code.
+    pub(super) versions: Vec<Version>,
+}
+
+/// An entity's last change or repair.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Version {
+    pub(super) mark: Mark,
+    /// Whether this client has appended it.
+    pub(super) is_own: bool,
 }
 
 impl Subject {

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use waltz_entities::RESULT_DELAY;
+
 use super::engine::{CallOptions, Engine, Target};
 use super::error::EntityError;
 use super::model::{Called, Decision, Proposal, State};
+use super::staging::Staging;
 use super::subject::Subject;
 use crate::connection::watches::Watch;
 
@@ -29,6 +32,7 @@ impl Decision for Condition {
 
 impl Target<'_> {
     /// Runs a decision on the entity's latest state, and after each change, until it no longer [waits](Proposal::waits).
+    /// With `staging`, the job's result depends on the state that has met the condition.
     ///
     /// # Errors
     /// See [`Entities::wait_until`](crate::Entities::wait_until).
@@ -36,17 +40,33 @@ impl Target<'_> {
         self,
         decision: Arc<dyn Decision>,
         timeout: Duration,
+        staging: Option<Arc<Staging>>,
     ) -> Result<(), EntityError> {
         let kind = self.engine.kind();
         let (client, partition) = (&kind.client, self.partition());
         let condition = Arc::new(Condition { decision, waits: AtomicBool::new(false) });
+        if let Some(staging) = &staging {
+            staging.admit(kind.owner.id(), partition, self.key)?;
+        }
+        let is_met = |staging| {
+            let condition = condition.clone();
+            async move {
+                let options = CallOptions {
+                    staging,
+                    timeout: Some(timeout.saturating_add(RESULT_DELAY)),
+                    ..Default::default()
+                };
+                Engine::decide(&[self], condition.clone(), options).await?;
+                Ok::<_, EntityError>(!condition.waits.load(Ordering::Relaxed))
+            }
+        };
         let waiting = async {
             loop {
                 // The watch precedes the read, so that no change falls in between.
                 let watch = Watch::new(client, (partition, kind.name(self.key).lock()));
                 let beginnings = client.shared.watches.place(partition).beginnings;
-                Engine::decide(&[self], condition.clone(), CallOptions::default()).await?;
-                if !condition.waits.load(Ordering::Relaxed) {
+                // A job must not depend on the states that it only waits through.
+                if is_met(None).await? && (staging.is_none() || is_met(staging.clone()).await?) {
                     return Ok(());
                 }
                 watch.changed(beginnings).await;

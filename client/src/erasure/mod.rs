@@ -48,10 +48,11 @@ use waltz_protocol::id::{Mark, PartitionId};
 use crate::connection::client::Client;
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, CallbackError, ClientError, FeedError, OperateError};
+use crate::values::gate::applying_database;
 use crate::values::planted::ClientBug;
 
 /// The event that [`Vault::erase`] appends to every partition. Its data is the person's id.
-pub const ERASED_EVENT: &str = "waltz-erased";
+pub const ERASED_EVENT: &str = waltz_core_client::ERASURE;
 
 /// The partition whose erasures are replayed.
 const FIRST: PartitionId = PartitionId(0);
@@ -60,12 +61,6 @@ pub(crate) const CONSUMER: &str = waltz_protocol::cluster::ERASURE_CONSUMER;
 const TOMBSTONE: &str = "erased";
 const BLINDING: &str = "blinding";
 const LONGEST_ID: usize = 256;
-const UNHANDLED_ERASURES: &str = "`decrypt` is refused, because nothing would erase the decrypted values in this client's \
-    database. Declare the event \"waltz-erased\", and delete the person's values when `apply` gets it. If the database \
-    stores only encrypted values, declare \"waltz-erased:ignored\"";
-const READ_MODEL_IGNORES_ERASURES: &str = "`decrypt` is refused, because nothing would erase the decrypted values in this \
-    client's read model. Give the read model a function for erasures (`erase=` in Python, `onErasure` in Java, `on_erasure` in \
-    Rust) that blanks the person's values. If its tables hold no decrypted value, that function can do nothing";
 
 /// Why a call of a [`Vault`] failed. Every call can be repeated safely.
 #[derive(Debug, Error)]
@@ -225,11 +220,8 @@ impl<S: KeyStore> Vault<S> {
         &self,
         encrypted: &[Option<impl AsRef<str>>],
     ) -> Result<Vec<Option<Vec<u8>>>, VaultError> {
-        if self.client.shared.events.get().is_some_and(|events| !events.names_erasures()) {
-            let is_read_model = !self.client.shared.read_model_kinds().is_empty();
-            let refusal =
-                if is_read_model { READ_MODEL_IGNORES_ERASURES } else { UNHANDLED_ERASURES };
-            return Err(VaultError::Invalid(refusal.to_owned()));
+        for events in self.client.shared.events.get().into_iter().chain(&applying_database()) {
+            events.check_decrypt().map_err(|refusal| VaultError::Invalid(refusal.to_string()))?;
         }
         let tokens = validate(encrypted, |text| {
             let Some(text) = text else { return Ok(None) };

@@ -38,6 +38,7 @@ use format::{Doubt, Outline, Prepared};
 use futures_util::future::join_all;
 use rehearsal::Rehearsal;
 use stored::StoredRows;
+use waltz_core_client::gate::Entrance;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 
 use crate::connection::client::Client;
@@ -485,6 +486,7 @@ impl Import {
         let (length, group) = first_group(rows, self.group_bytes);
         let mark = self.stored.mark(partition).expect("the batch has only known partitions");
         let group = group.at(mark).retries(u32::MAX).accepting_inexact();
+        let group = AppendRequest { entrance: Entrance::Import, ..group };
         let append = self.stored.client.append_when_ready(partition, group);
         (length, append.await.await)
     }

@@ -1,6 +1,7 @@
 //! `AtOnce`, a wrapper around callbacks that limits how many partitions apply transactions concurrently.
 
 use tokio::sync::Semaphore;
+use waltz_core_client::gate::ApplyFault;
 use waltz_core_client::{DatabaseFact, Events, FeedStart, Fingerprint, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
 
@@ -161,6 +162,10 @@ impl<C: ClientCallbacks> ClientCallbacks for AtOnce<C> {
 
     fn take_skipped_hook_count(&self) -> u64 {
         self.callbacks.take_skipped_hook_count()
+    }
+
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        self.callbacks.take_apply_faults()
     }
 
     fn trials(&self) -> Option<TrialSettings> {

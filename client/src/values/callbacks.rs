@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::future::Future;
 
+use waltz_core_client::gate::ApplyFault;
 use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, FeedStart, Fingerprint, LogFork, Start, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
@@ -284,6 +285,11 @@ pub trait ClientCallbacks: Send + Sync + 'static {
     /// Returns for how many transactions the database has skipped the hooks since the last call.
     fn take_skipped_hook_count(&self) -> u64 {
         0
+    }
+
+    /// Returns the events whose `apply` has broken a rule since the last call. The client refuses to write them.
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        Vec::new()
     }
 
     /// Turns trials on: all contexts are then executed by [`Self::run_trial`]. Database integrations implement both

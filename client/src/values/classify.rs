@@ -4,8 +4,8 @@
 use waltz_protocol::wire::OperatorRefusal;
 
 use crate::errors::{
-    AccessRefusal, AppendError, AppendRefusal, ClientError, Conflict, ConnectError, FeedError,
-    FetchError, NoLock, OnceError, RecordError, Refusal, RefusedAppend, SubmitError,
+    AccessRefusal, AppendError, AppendRefusal, BrokenRule, ClientError, Conflict, ConnectError,
+    FeedError, FetchError, NoLock, OnceError, RecordError, Refusal, RefusedAppend, SubmitError,
     UndeclaredEvent,
 };
 use crate::values::error::OperateError;
@@ -88,7 +88,7 @@ impl Classify for AppendError {
             }
             Self::Refused(RefusedAppend::Server(refusal)) => refusal.kind(),
             Self::Refused(RefusedAppend::Record(error)) => error.kind(),
-            Self::Refused(RefusedAppend::Invalid(_)) => ErrorKind::Refused,
+            Self::Refused(RefusedAppend::Invalid(_) | RefusedAppend::Rule(_)) => ErrorKind::Refused,
             Self::Refused(RefusedAppend::TooLarge(_) | RefusedAppend::TooManyPending(0)) => {
                 ErrorKind::TooLarge
             }
@@ -123,7 +123,11 @@ impl Classify for SubmitError {
             {
                 ErrorKind::TimedOut
             }
-            Self::Context(cause) if cause.is::<NoLock>() || cause.is::<UndeclaredEvent>() => {
+            Self::Context(cause)
+                if cause.is::<NoLock>()
+                    || cause.is::<UndeclaredEvent>()
+                    || cause.is::<BrokenRule>() =>
+            {
                 ErrorKind::Refused
             }
             Self::Context(cause) => match cause.downcast_ref() {

@@ -6,16 +6,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use thiserror::Error;
-use waltz_core_client::{CallLimits, Conflict, Draft, Events, InDoubt};
+use waltz_core_client::gate::Entrance;
+use waltz_core_client::{CallLimits, Conflict, Draft, InDoubt};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::{LockId, LockKind, Tag};
 use waltz_protocol::query::Query;
 use waltz_protocol::record::ReservedLabel;
 
-use crate::values::decision_rules;
 use crate::values::envelope::CANCELLATION;
 use crate::values::error::{AppendError, CallbackError, SubmitError};
 use crate::values::final_checks::{Checking, FinalChecks};
+use crate::values::gate::{self, Facts, Gate};
 use crate::values::request_name::RequestName;
 use crate::values::serializer::Serializer;
 use crate::values::trial::Trial;
@@ -161,9 +162,9 @@ pub struct TransactionBuilder {
     pub(crate) time_left: Option<Duration>,
     pub(crate) trial: Option<Trial>,
     pub(crate) is_submitted: bool,
-    /// The declaration of the client's database, if this is the application's own decision.
-    pub(crate) events: Option<Events>,
-    has_read_database: bool,
+    /// Set if this is the application's own decision.
+    pub(crate) gate: Option<Gate>,
+    pub(crate) has_read_database: bool,
     pub(crate) draft: Draft,
 }
 
@@ -189,7 +190,7 @@ impl TransactionBuilder {
             time_left: None,
             trial: None,
             is_submitted: false,
-            events: None,
+            gate: None,
             has_read_database: false,
             draft,
         }
@@ -204,7 +205,7 @@ impl TransactionBuilder {
             trial,
             time_left: self.time_left,
             is_submitted: self.is_submitted,
-            events: self.events.clone(),
+            gate: self.gate.clone(),
             ..Self::new(self.partition, self.high_water_mark)
         }
     }
@@ -402,9 +403,11 @@ pub(crate) async fn compute<C: TransactionContext>(
     let wanted =
         builder.checks.share().supervise(std::pin::pin!(context.execute(&mut builder))).await;
     let mut wanted = builder.checks.run(wanted).await;
-    if let (Ok(true), Some(events)) = (&wanted, &builder.events) {
-        wanted =
-            decision_rules::check(events, &builder.draft, builder.has_read_database).map(|()| true);
+    if let (Ok(true), Some(gate)) = (&wanted, &builder.gate) {
+        let facts =
+            Facts { has_read: builder.has_read_database, is_named: !builder.names.is_empty() };
+        let checked = gate.check(Entrance::Decision, &builder.draft, facts);
+        wanted = checked.map(|()| true).map_err(gate::into_error);
     }
     let names = std::mem::take(&mut builder.names);
     names.iter().for_each(|name| _ = builder.write_lock(name.lock));
@@ -421,6 +424,9 @@ pub struct AppendRequest {
     pub(crate) reserved_label: Option<ReservedLabel>,
     /// Whether the caller handles an inexact conflict itself.
     pub(crate) accepts_inexact: bool,
+    pub(crate) entrance: Entrance,
+    /// Whether one of its locks is a request name.
+    pub(crate) is_named: bool,
 }
 
 impl AppendRequest {
@@ -529,6 +535,13 @@ impl AppendRequest {
     #[cfg(feature = "json")]
     pub(crate) fn accepting_inexact(self) -> Self {
         Self { accepts_inexact: true, ..self }
+    }
+
+    /// Declares that the records have passed the gate before, as those of a backup have.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn forwarded(self) -> Self {
+        Self { entrance: Entrance::Forwarded, ..self }
     }
 
     /// Fails if the request can't be appended on its own.

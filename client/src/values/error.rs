@@ -1,6 +1,7 @@
 //! The public outcome and error types, and their conversion from the state machine's failures.
 
 use thiserror::Error;
+use waltz_core_client::gate::BrokenRule;
 use waltz_core_client::{Conflict, Failure, InDoubt, LogFork, Unanswered};
 use waltz_protocol::access::AccessRefusal;
 use waltz_protocol::id::{ClusterKey, CreationId, Mark, NodeId, PartitionId, TransactionId};
@@ -291,6 +292,9 @@ pub enum RefusedAppend {
     /// The request is malformed. For example, it has a reserved label or an empty condition.
     #[error("{0}")]
     Invalid(String),
+    /// It breaks one of the rules that hold for every write.
+    #[error(transparent)]
+    Rule(BrokenRule),
     /// The append's mark is older than the server's lock window, and the log could not be searched for conflicts.
     #[error("its locks can't be checked against its mark: {0}{advice}", advice = unchecked_advice(.0))]
     Unchecked(FeedError),
@@ -308,6 +312,12 @@ pub enum RefusedAppend {
     /// the append alone exceeds the limit.
     #[error("{}", no_room(*.0))]
     TooManyPending(usize),
+}
+
+impl From<BrokenRule> for AppendError {
+    fn from(broken: BrokenRule) -> Self {
+        Self::Refused(RefusedAppend::Rule(broken))
+    }
 }
 
 fn unchecked_advice(error: &FeedError) -> &'static str {

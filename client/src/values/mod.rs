@@ -7,10 +7,10 @@ pub(crate) mod callbacks;
 #[doc(hidden)]
 pub mod classify;
 pub(crate) mod context;
-pub(crate) mod decision_rules;
 pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod final_checks;
+pub(crate) mod gate;
 pub(crate) mod import_labels;
 pub(crate) mod marks;
 pub(crate) mod partitioning;

@@ -16,7 +16,7 @@ use crate::values::error::{AppendError, RefusedAppend};
 use crate::values::transaction::Transaction;
 
 pub(crate) fn append_request(Request { draft, reserved_label }: Request) -> AppendRequest {
-    AppendRequest { draft, reserved_label, ..AppendRequest::default() }
+    AppendRequest { draft, reserved_label, ..AppendRequest::default() }.forwarded()
 }
 
 /// Leaves out the request's mark, timeout and retries, because the worker chooses those for a whole group.

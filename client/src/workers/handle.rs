@@ -17,6 +17,7 @@ use super::submission::SHORTEST_TIMEOUT;
 use super::subscription::Changes;
 use super::{Completion, Exhaustion, Job, JobError, WorkerError, relay};
 use crate::values::error::FeedError;
+use crate::values::gate::Handler;
 use crate::values::transaction::Transaction;
 
 /// The wait after a job's transaction could not be fetched.
@@ -96,6 +97,7 @@ impl AttemptHandle {
             additions,
             changes,
             exhaustion,
+            handler: Handler::default(),
         };
         if job.has_changes() { Box::pin(job.with_change()).await } else { Some(job) }
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use tracing::Span;
+use waltz_core_client::gate::Entrance;
 use waltz_protocol::id::Mark;
 use waltz_protocol::query::Query;
 use waltz_workers::Request;
@@ -33,6 +34,7 @@ use crate::values::context::{
     AppendRequest, EmptyCondition, TransactionBuilder, TransactionContext,
 };
 use crate::values::error::{self, CallbackError, SubmitError};
+use crate::values::gate::{Facts, Handler};
 use crate::values::request_name::RequestName;
 use crate::values::stall::{StaleSnapshot, is_caused_by};
 use crate::values::transaction::Transaction;
@@ -49,6 +51,7 @@ pub struct Job {
     pub(super) additions: Mutex<Additions>,
     pub(super) changes: Changes,
     pub(super) exhaustion: Option<Exhaustion>,
+    pub(super) handler: Handler,
 }
 
 /// What a handler has added to its result through a shared reference.
@@ -56,6 +59,7 @@ pub struct Job {
 pub(super) struct Additions {
     names: Vec<RequestName>,
     conditions: Vec<Query>,
+    has_read_database: bool,
     staging: Option<OpenStaging>,
     /// More than one final decision fails the attempt.
     decisions: Vec<Box<dyn Decide>>,
@@ -202,13 +206,25 @@ impl Job {
         self.handle.submission_timeout()
     }
 
+    /// Returns what tells the gate that a call comes from this job's handler.
+    #[doc(hidden)]
+    pub fn handler(&self) -> &Handler {
+        &self.handler
+    }
+
+    /// Notes that the handler has read the client's database, so that its result has to name a lock.
+    #[doc(hidden)]
+    pub fn note_database_read(&self) {
+        locked(&self.additions).has_read_database = true;
+    }
+
     /// Returns what holds the job's decisions on entities.
     #[doc(hidden)]
     pub fn staging(&self) -> Arc<Staging> {
         let new = || {
             OpenStaging::new(
                 &self.handle.engine.client,
-                self.handle.partition(),
+                &self.transaction,
                 &self.id(),
                 self.conflicts,
             )
@@ -218,8 +234,9 @@ impl Job {
 
     /// Finishes the job, and atomically appends [its decisions on entities](Entities::within) and a transaction or
     /// group to its partition. The result's locks are checked against [`Self::mark`], or
-    /// [its own mark](AppendRequest::at) if that is older. A conflict runs the job again. A result with a timer or
-    /// message that could never run fails the attempt, and so does a result that the database refuses in its trial.
+    /// [its own mark](AppendRequest::at) if that is older. A conflict runs the job again. A result that
+    /// [breaks a rule](crate::errors::BrokenRule) parks the job. One with a timer or message that could never run fails
+    /// the attempt, and so does one that the database refuses in its trial.
     pub fn complete(mut self, result: Option<AppendRequest>) -> Completion {
         if let Some(refusal) = self.changes.refusal.take() {
             return self.handle.finish(refusal);
@@ -228,6 +245,14 @@ impl Job {
         if let Err(error) = additions.conditions.iter().try_for_each(EmptyCondition::check) {
             self.handle.report_discard(Discard::Error(AttemptError::Refused(error.to_string())));
             return self.fail(error);
+        }
+        let has_read = additions.has_read_database && additions.conditions.is_empty();
+        let facts = Facts { has_read, ..Facts::default() };
+        if let Some(AppendRequest { draft, .. }) = &result
+            && let Err(broken) =
+                self.handle.engine.client.shared.gate().check(Entrance::JobResult, draft, facts)
+        {
+            return self.end_refused(broken.to_string(), Outcome::Hopeless);
         }
         let output = self.output(result, &mut additions);
         let staging = additions.staging.take();
@@ -328,18 +353,26 @@ impl Job {
     }
 
     /// Fails the attempt because of its result.
-    fn refuse(mut self, reason: String) -> Completion {
+    fn refuse(self, reason: String) -> Completion {
+        self.end_refused(reason, Outcome::Failed)
+    }
+
+    fn end_refused(mut self, reason: String, outcome: fn(String) -> Outcome) -> Completion {
         let refused = JobError::Refused(reason.clone());
         tracing::warn!(job = self.id(), error = %refused, "a job has failed");
         self.handle.report_discard(Discard::Error(AttemptError::Refused(reason)));
-        drop(self.handle.finish(Outcome::Failed(refused.to_string())));
+        drop(self.handle.finish(outcome(refused.to_string())));
         Completion(Err(refused))
     }
 
     /// Records a failure, after which the job is retried or parked. The error stays out of the log. Nodes keep its
     /// first 500 bytes in memory, and show them only to admins.
     pub fn fail(mut self, error: impl fmt::Display) -> Completion {
-        self.handle.finish(Outcome::Failed(error.to_string()))
+        self.handle.finish(match self.handler.broken_rule() {
+            // Another attempt would repeat the handler's calls to other systems, and be refused again.
+            Some(broken) => Outcome::Hopeless(broken.to_string()),
+            None => Outcome::Failed(error.to_string()),
+        })
     }
 
     /// Like [`Self::fail`], except that a [`StaleSnapshot`] runs the job again as a conflict does, and a

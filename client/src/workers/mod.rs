@@ -200,7 +200,7 @@ impl Worker {
     ) {
         let work = |_| async {
             while let Some(job) = self.next_cancellable(&self.engine().options).await {
-                let handled = handler(&job).instrument(job.span());
+                let handled = job.handler.run(handler(&job)).instrument(job.span());
                 let ended = self.engine().client.clock().timeout(self.timeout(), handled).await;
                 end_attempt(job, ended);
             }
@@ -227,7 +227,7 @@ impl Worker {
                         None => handler(&job).await,
                     }
                 };
-                let handled = handled.instrument(job.span());
+                let handled = job.handler.run(handled).instrument(job.span());
                 let ended = self.engine().client.clock().timeout(self.timeout(), handled).await;
                 end_attempt(job, ended);
             }

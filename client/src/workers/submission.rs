@@ -8,6 +8,9 @@
 //!   conflict with the very jobs that it has waited for.
 //! - A context keeps its turn on its locks while it is executed again. It would wait for the job that keeps the entity,
 //!   and that job's result would wait for the turn, until a lease has passed.
+//!
+//! Entities are read from the client's feed, which stands still during a trial. So with trials, a final decision that asks
+//! for an entity runs again outside of its trial, like a handler, and only its result is tried.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +19,7 @@ use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::{Mutex, oneshot};
 use waltz_core_client::Conflict;
+use waltz_core_client::gate::{BrokenRule, Entrance};
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::query::Query;
 use waltz_protocol::time::Time;
@@ -31,11 +35,12 @@ use crate::connection::watches::FeedPlace;
 use crate::entities::staging::OpenStaging;
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{
-    AppendRequest, Built, SubmitOptions, TransactionBuilder, TransactionContext,
+    AppendRequest, Built, SubmitOptions, TransactionBuilder, TransactionContext, compute,
 };
 use crate::values::error::{CallbackError, OnceError, Outcome, SubmitError};
+use crate::values::gate::Facts;
 use crate::values::request_name::RequestName;
-use crate::values::stall::is_caused_by;
+use crate::values::stall::{DatabaseWentBack, StaleSnapshot, is_caused_by};
 
 /// A submission gets the job's timeout anew, but at least this time, so that it outlasts a failover.
 pub(super) const SHORTEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,13 +79,15 @@ enum Aborted {
     Lost,
     #[error("{0}")]
     Invalid(&'static str),
+    #[error(transparent)]
+    BrokeRule(BrokenRule),
 }
 
 /// What a final decision that has used entities wants to append.
 #[derive(Debug)]
 struct Decided {
     result: Option<AppendRequest>,
-    unless: Query,
+    unless: Option<Query>,
     names: Vec<RequestName>,
     /// Nothing up to this mark outdates it.
     at: Mark,
@@ -156,8 +163,12 @@ impl ResultSubmission {
             let options = SubmitOptions::internal().timeout(left).timeout_covers_apply();
             let options = if fails_on_conflict { options.retries(0) } else { options };
             let stage = decided.take().map_or(Stage::Open, Stage::Decided);
+            let is_untried = matches!(stage, Stage::Open) && self.avoids_trials();
             let context = ResultContext { submission: self.clone(), stage };
-            let mut outcome = client.submit_with(context, options).await;
+            let mut outcome = match is_untried {
+                true => Box::pin(self.run_untried(context, left)).await,
+                false => client.submit_with(context, options).await,
+            };
             if let Some(Resubmit(result)) = Resubmit::find(&mut outcome) {
                 decided = result.take();
                 continue;
@@ -170,6 +181,32 @@ impl ResultSubmission {
             }
             client.clock().sleep(RESUBMIT_WAIT).await;
         }
+    }
+
+    /// Whether the final decision has asked for an entity in a trial.
+    fn avoids_trials(&self) -> bool {
+        let staging = self.decision.as_ref().and_then(|decision| decision.staging.as_ref());
+        staging.is_some_and(OpenStaging::was_used_in_trial)
+    }
+
+    /// Runs the final decision once. It ends with [`Resubmit`], unless it fails.
+    async fn run_untried(&self, mut context: ResultContext, left: Duration) -> Outcome {
+        let (client, partition) = (self.handle.engine.submitter(), self.handle.partition());
+        let Some(mark) = client.high_water_mark(partition) else {
+            return Outcome::Failed(SubmitError::NotMounted(partition));
+        };
+        let mut builder = TransactionBuilder::new(partition, mark);
+        builder.time_left = Some(left);
+        let error = match client.clock().timeout(left, compute(&mut context, builder)).await {
+            Some((Err(error), _)) => error,
+            Some((Ok(_), _)) => unreachable!("an untried decision submits its result again"),
+            None => return Outcome::Failed(SubmitError::Deadline),
+        };
+        if is_caused_by::<StaleSnapshot>(&error) || is_caused_by::<DatabaseWentBack>(&error) {
+            client.clock().sleep(RESUBMIT_WAIT).await;
+            return Outcome::Failed(SubmitError::Context(Resubmit(None).into_error()));
+        }
+        Outcome::Failed(SubmitError::Context(error))
     }
 
     fn feed(&self) -> FeedPlace {
@@ -194,13 +231,17 @@ impl ResultSubmission {
         let client = &self.handle.engine.client;
         let feed = self.feed();
         let mut code = code.lock().await;
-        // An entity is read from the client's feed, which stands still during a trial.
-        let staging = staging.as_ref().filter(|_| !client.has_trials());
-        staging.into_iter().for_each(OpenStaging::reopen);
+        let (is_tried, is_untried) = (builder.trial.is_some(), self.avoids_trials());
+        let staging = staging.as_ref();
+        staging.into_iter().for_each(|staging| staging.reopen(is_tried));
         let running = self.handle.count_as_handler(self.deadline);
         let appends = code.decide(builder).await;
         drop(running);
         let staged = staging.map(OpenStaging::close).unwrap_or_default();
+        if is_tried && self.avoids_trials() {
+            builder.names.clear();
+            return Err(Resubmit(None).into_error());
+        }
         names.iter().for_each(|name| _ = builder.once(*name));
         let draft = std::mem::take(&mut builder.draft);
         let own = appends?.then(|| AppendRequest { draft, ..AppendRequest::default() });
@@ -208,11 +249,20 @@ impl ResultSubmission {
             check_result(&request.draft, || client.clock().wall_time())
                 .map_err(Aborted::Invalid)?;
         }
-        let Some((unless, mut at)) = staged.unless.zip(staged.at) else { return Ok(own) };
+        if let Some(own) = &own {
+            let facts = Facts { has_read: builder.has_read_database, ..Facts::default() };
+            let checked = client.shared.gate().check(Entrance::FinalDecision, &own.draft, facts);
+            checked.map_err(Aborted::BrokeRule)?;
+        }
+        if staged.at.is_none() && !is_untried {
+            return Ok(own);
+        }
         let names = std::mem::take(&mut builder.names);
         let empty = builder.for_closure();
-        let Built { computed_at, .. } = std::mem::replace(builder, empty).finish()?;
+        let Built { computed_at, unless, .. } = std::mem::replace(builder, empty).finish()?;
         let read_at = computed_at.into_iter().fold(builder.high_water_mark(), Mark::min);
+        let mut at = staged.at.unwrap_or(read_at);
+        let unless = staged.unless.into_iter().chain(unless).reduce(Query::or);
         if let Some(own) = &own
             && read_at < at
             && self.may_conflict(own, read_at, at).await
@@ -250,7 +300,7 @@ impl ResultSubmission {
             (_, Stage::Decided(decided)) if !has_restarted(&decided.feed) => {
                 decided.names.iter().for_each(|name| _ = builder.once(*name));
                 builder.computed_at(decided.at);
-                (decided.result.clone(), Some(decided.unless.clone()))
+                (decided.result.clone(), decided.unless.clone())
             }
             (_, Stage::Decided(_) | Stage::Outdated) => return Err(Resubmit(None).into_error()),
         };
@@ -325,6 +375,9 @@ fn verdict_of(outcome: &Outcome) -> Verdict {
         Outcome::InDoubt(_) | Outcome::Abandoned => Verdict::Sent(AppendOutcome::InDoubt),
         Outcome::Ignored => Verdict::Declined,
         _ if matches!(aborted(outcome), Some(Aborted::Lost)) => Verdict::Lost,
+        _ if let Some(Aborted::BrokeRule(broken)) = aborted(outcome) => {
+            Verdict::BrokeRule(broken.to_string())
+        }
         Outcome::Failed(error) if error.repeated().is_some() => Verdict::Repeated,
         Outcome::Failed(SubmitError::Conflict(Conflict { id, .. })) => {
             Verdict::Sent(AppendOutcome::Conflict(*id))

@@ -1,5 +1,6 @@
 //! The calls that append prepared records, and resolve attempts in doubt.
 
+use waltz_core_client::gate::{Entrance, is_of_application};
 use waltz_core_client::{Answer, InDoubt, Resolution, Unanswered};
 use waltz_protocol::id::PartitionId;
 use waltz_protocol::limits::Limits;
@@ -7,9 +8,10 @@ use waltz_protocol::limits::Limits;
 use crate::connection::channel::call::{Appended, Call, Question, ask};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::client::Client;
-use crate::connection::telemetry::{Count, append_span};
+use crate::connection::telemetry::{CallKind, append_span};
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, ClientError, RefusedAppend};
+use crate::values::gate::Facts;
 use crate::values::trial::Trial;
 use crate::writing::submission::Append;
 
@@ -26,7 +28,7 @@ impl Client {
     /// Dropping the [`Append`] cancels it, but a record that was already sent may still commit. [`Append::detach`] lets
     /// it continue.
     pub fn append(&self, partition: PartitionId, request: AppendRequest) -> Append {
-        if let Err(error) = request.check() {
+        if let Err(error) = self.check_append(&request) {
             return Append::ended(error);
         }
         let admitted = self.shared.permits.admit(request.draft.data_bytes(), &self.calls);
@@ -41,7 +43,7 @@ impl Client {
         partition: PartitionId,
         mut request: AppendRequest,
     ) -> Append {
-        if let Err(error) = request.check() {
+        if let Err(error) = self.check_append(&request) {
             return Append::ended(error);
         }
         // Take the mark before waiting: the caller has not seen transactions that are applied during the wait.
@@ -49,6 +51,16 @@ impl Client {
         let admitted =
             self.shared.permits.admit_when_ready(request.draft.data_bytes(), &self.calls);
         self.append_within(admitted.await, partition, request)
+    }
+
+    /// Fails if the request is invalid, or does not pass the gate.
+    #[inline]
+    fn check_append(&self, request: &AppendRequest) -> Result<(), AppendError> {
+        request.check()?;
+        let facts = Facts { is_named: request.is_named, ..Facts::default() };
+        let checked =
+            self.shared.gate().for_caller().check(request.entrance, &request.draft, facts);
+        Ok(checked.inspect_err(|_| self.shared.telemetry.turned_away(CallKind::Append))?)
     }
 
     #[inline]
@@ -63,10 +75,14 @@ impl Client {
         {
             return Append::ended(AppendError::invalid(nested));
         }
+        let is_counted =
+            request.entrance != Entrance::Forwarded && is_of_application(&request.draft);
         let (waiter, end) = match admitted {
             Ok(ends) => ends,
             Err(pending) => {
-                self.shared.telemetry.turned_away(Count::Appends);
+                if is_counted {
+                    self.shared.telemetry.turned_away(CallKind::Append);
+                }
                 return Append::ended(self.no_room(request.draft.data_bytes(), pending));
             }
         };
@@ -76,7 +92,7 @@ impl Client {
         limits.searches = !accepts_inexact && draft.checks_locks();
         let span = append_span(partition, end.call());
         let span = (!span.is_disabled()).then(|| Box::new(span));
-        let append = Appended { waiter, span };
+        let append = Appended { waiter, span, is_counted };
         match self.calls.send(Call::Append { partition, draft, at, limits, append }) {
             Ok(()) => Append::waiting(end),
             Err(_) => Append::ended(AppendError::Closed),

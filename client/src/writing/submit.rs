@@ -6,7 +6,7 @@ use crate::connection::channel::call::{Call, Submitted};
 use crate::connection::channel::permits::Admitted;
 use crate::connection::channel::queue::TooLate;
 use crate::connection::client::Client;
-use crate::connection::telemetry::{Count, submission_span};
+use crate::connection::telemetry::{CallKind, submission_span};
 use crate::values::context::{SubmitOptions, TransactionContext};
 use crate::values::error::{Outcome, SubmitError};
 use crate::values::trial::Trial;
@@ -69,7 +69,7 @@ impl Client {
         let (waiter, end) = match nested.and(admitted.map_err(SubmitError::TooManyPending)) {
             Ok(ends) => ends,
             Err(error) => {
-                self.shared.telemetry.turned_away(Count::Submissions);
+                self.shared.telemetry.turned_away(CallKind::Submission);
                 context.on_exception(&error);
                 return Submission::ended(Outcome::Failed(error));
             }
@@ -82,7 +82,8 @@ impl Client {
                 self.shared.kept_decisions.keep(Box::new(context), type_name::<C>(), partition)
             }
         };
-        let submission = Submitted { context, waiter, span };
+        let gate = (!options.is_internal).then(|| self.shared.gate().for_caller());
+        let submission = Submitted { context, waiter, span, gate };
         let sent = self.calls.send(Call::Submit { partition, options, submission });
         if let Err(TooLate(call)) = sent
             && let Call::Submit { mut submission, .. } = *call

@@ -283,7 +283,9 @@ async fn a_transaction_that_says_it_is_not_a_change_does_not_block_its_entity() 
     assert_eq!((book(&accounts, 1, |_| {}).await, balance(&client).await), (Ok(6), 6));
     assert_eq!(Accounts::changes(&client.fetch(P, id).await.unwrap()).await, Ok(vec![]));
 
-    let id = client.append(P, mailed()).await.unwrap();
+    assert!(matches!(client.append(P, mailed()).await, Err(AppendError::Refused(_))));
+    // Older clients have no gate.
+    let id = client.append(P, mailed().forwarded()).await.unwrap();
     let blocked = accounts.read("a", |_| ()).await;
     assert!(
         matches!(blocked, Err(EntityError::Unreadable { id: its, .. }) if its == id),

@@ -173,8 +173,10 @@ async fn an_entity_and_a_projection_see_the_same_changes() {
         batch("3").event("account").read_lock(lock("a")),
     ] {
         let end = client.end_of(P).await.expect("it is served");
-        let id =
-            client.append(P, request.label("key.0", "a").at(end)).await.expect("it is committed");
+        let id = client
+            .append(P, request.label("key.0", "a").at(end).forwarded())
+            .await
+            .expect("it is committed");
         let transaction = client.fetch(P, id).await.expect("it is there");
         let changes = Lists::<i64>::changes(&transaction).await.expect("they are readable");
         projected.extend(changes.into_iter().map(|(_, change)| change));

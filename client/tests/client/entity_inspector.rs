@@ -17,7 +17,7 @@ use waltz_client::testing::TestCluster;
 use waltz_client::workers::Timer;
 use waltz_client::{
     AppendRequest, Client, ClientConfig, Entity, LockId, LockKind, Mark, NoDatabase, Planted,
-    Query, Request, TransactionId, partition_of,
+    Query, Request, RequestName, TransactionId, partition_of,
 };
 
 use crate::combined::{event, find, tag};
@@ -255,6 +255,13 @@ async fn an_append_is_stored_like_a_decision_and_happens_once_for_its_name() {
     let reused = EntityError::Reused(stored[3].id());
     assert_eq!(inspector.append(&writes, named("y"), None).await, Err(reused.into()));
     assert_eq!(balance(&accounts, "a").await, Ok(11));
+
+    let plain =
+        client.append_once(P, event("paid"), RequestName::new("three"), None).await.unwrap();
+    let name = Request::new("three").fingerprint("x");
+    assert!(inspector.append(&writes, Some(name.clone()), None).await.unwrap().is_repeated);
+    let strict = inspector.append(&writes, Some(name.strict()), None).await;
+    assert_eq!(strict, Err(EntityError::Reused(plain.id).into()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -340,9 +347,14 @@ async fn an_append_waits_for_a_claim_and_is_not_refused_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_distant_writer_gets_its_turn_at_a_busy_entity() {
+async fn a_distant_writer_gets_its_turn_at_a_busy_entity_through_any_node() {
+    assert_eq!([attempts_through(1).await, attempts_through(3).await], [4, 8]);
+}
+
+/// Returns how many attempts a writer needs that uses so many clients in turn.
+async fn attempts_through(nodes: usize) -> usize {
     let (cluster, _client, accounts) = start().await;
-    let inspector = Inspector::new(&distant(&cluster).await);
+    let clients = join_all((0..nodes).map(|_| distant(&cluster))).await;
     change(&accounts, "a", 5).await.unwrap();
     let is_over = Cell::new(false);
     let rival = async {
@@ -354,6 +366,7 @@ async fn a_distant_writer_gets_its_turn_at_a_busy_entity() {
     let writer = async {
         let mut attempts = 0;
         while attempts < 20 {
+            let inspector = Inspector::new(&clients[attempts % nodes]);
             attempts += 1;
             let version = inspector.version(&account("a")).await.unwrap();
             match inspector.append(&[write(account("a"), version, &["-1"])], None, None).await {
@@ -367,7 +380,7 @@ async fn a_distant_writer_gets_its_turn_at_a_busy_entity() {
         is_over.set(true);
         attempts
     };
-    assert_eq!(tokio::join!(rival, writer).1, 4);
+    tokio::join!(rival, writer).1
 }
 
 #[tokio::test(start_paused = true)]

@@ -100,7 +100,7 @@ async fn change<E: Entity<Change: Clone>>(entities: &Entities<E>, key: &str, cha
 
 async fn append(client: &Client, key: &str, json: &'static str) -> TransactionId {
     let request = AppendRequest::new(json).append_lock(LockId::keyed("wallet", key.as_bytes()));
-    client.append(P, request.label("key.0", key)).await.expect("it is committed")
+    client.append(P, request.event("wallet").label("key.0", key)).await.expect("it is committed")
 }
 
 async fn cents(wallets: &Entities<first::Wallet>, key: &str) -> Result<i64, EntityError> {

@@ -77,7 +77,7 @@ pub(crate) fn bare_lock(key: &str, data: impl ToString) -> AppendRequest {
 
 /// A change of an account, as another program appends it.
 pub(crate) fn foreign_change(key: &str, data: impl ToString) -> AppendRequest {
-    bare_lock(key, data).label("key.0", key)
+    bare_lock(key, data).event("account").label("key.0", key)
 }
 
 /// Counts how often decisions run. Clones share the count.

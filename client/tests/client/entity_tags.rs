@@ -1,6 +1,6 @@
 //! Tests that a tag alone is no change once a partition's layout record says so, and that earlier history keeps its meaning.
 
-use waltz_client::errors::EntityError;
+use waltz_client::errors::{AppendError, EntityError};
 use waltz_client::legacy::Batch;
 use waltz_client::testing::TestCluster;
 use waltz_client::{AppendRequest, Client, LockId, LockKind, PartitionId, Query, partition_of};
@@ -81,9 +81,9 @@ async fn a_transaction_has_to_say_that_it_is_a_change() {
         (foreign_change(key, 2), 2),
         (bare_lock(key, 4).event("account"), 4),
         (bare_lock(key, 8).label("waltz-changes", "account"), 8),
-        (tagged(key).label("key.0", key), 500),
+        (tagged(key).label("key.0", key).forwarded(), 500),
         (tagged(key).event("account"), 500),
-        (tagged(key).event("account").label("key.0", "another"), 0),
+        (tagged(key).event("account").label("key.0", "another").forwarded(), 0),
         (bare_lock(key, 16).label("waltz-changes", "none"), 0),
     ] {
         client.append(P, request).await.unwrap();
@@ -97,4 +97,13 @@ async fn a_transaction_has_to_say_that_it_is_a_change() {
     assert!(blocked.to_string().contains("no label key."), "{blocked}");
     accounts.repair(key, id, vec![32], "it had no key").await.unwrap();
     assert_balance(&cluster, &accounts, key, expected + 32).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_of_the_key_7_conflicts_with_the_lock_of_the_number_7() {
+    let (_cluster, client, accounts) = start().await;
+    let before = client.end_of(P).await.unwrap();
+    change(&accounts, "7", 1).await.unwrap();
+    let stale = AppendRequest::new("").read_lock(LockId::new("account", 7)).at(before);
+    assert!(matches!(client.append(P, stale).await, Err(AppendError::Conflict { .. })));
 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use waltz_client::errors::{AppendError, EntityError};
+use waltz_client::operator::NodeId;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
     AppendRequest, Client, DecideError, Entities, Entity, LockId, NoDatabase, PartitionId,
-    Partitions,
+    Partitions, RequestName,
 };
 
 const P: PartitionId = PartitionId(0);
@@ -96,4 +97,27 @@ async fn a_short_timeout_leaves_no_other_decision_of_its_transaction_in_doubt() 
     assert!(error == EntityError::InDoubt(P) && error.is_in_doubt(), "{error}");
     assert_eq!((queued, patient), (EntityError::TimedOut(P), Ok(())));
     assert_eq!(accounts.read("a", |account| account.0).await, Ok(111));
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_and_named_calls_wait_through_an_outage_until_their_own_timeout() {
+    let (cluster, client, accounts) = crate::entity_support::start().await;
+    crate::entity_support::change(&accounts, "a", 5).await.unwrap();
+    let timeout = Duration::from_secs(100);
+    let accounts = accounts.with_timeout(timeout);
+    cluster.stop_node(NodeId(1)).await;
+    let named =
+        client.decide([accounts.entity("b")], |_| Ok::<_, ()>(([vec![1]], ()))).request("b");
+    let plain = AppendRequest::new("").timeout(timeout);
+    let outage = async {
+        tokio::time::sleep(Duration::from_secs(25)).await;
+        cluster.start_node(NodeId(1));
+    };
+    let (read, decided, appended, ()) = tokio::join!(
+        accounts.read("a", |it| it.0),
+        named.into_future(),
+        client.append_once(P, plain, RequestName::new("c"), None),
+        outage
+    );
+    assert_eq!((read, decided, appended.map(drop)), (Ok(5), Ok(()), Ok(())));
 }

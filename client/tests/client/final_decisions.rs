@@ -4,12 +4,15 @@ use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use tokio::sync::Barrier;
 use tokio::time::sleep;
+use waltz_client::errors::EntityError;
 use waltz_client::workers::{Job, JobError, Timer, Unpark};
 use waltz_client::{Client, LockId, Query, RequestName};
 
 use crate::combined::{Accounts, balance, book, event, find};
+use crate::entity_support;
 use crate::workers::{P, SECOND, done, expect, expect_none, options, order, results, start};
 
 fn finish_with_result(job: &Job) {
@@ -188,4 +191,35 @@ async fn a_repeated_final_decision_changes_an_entity_once() {
     });
     job.complete(None).await.unwrap();
     assert_eq!((balance(&client).await, backlog(&client).await), (6, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_decisions_of_a_job_with_the_same_name_one_commits() {
+    let (_cluster, client, worker) = start(options()).await;
+    let accounts = client.entities::<entity_support::Account>(1);
+    order(&client, "a", "a1").await;
+    let job = expect(&worker, "a1").await;
+    let within = accounts.within(&job);
+    let deposit = |key| {
+        let decision = client.decide([within.entity(key)], |_| Ok::<_, ()>(([vec![100]], ())));
+        decision.request("bonus").into_future()
+    };
+    let repeated = EntityError::Repeated(job.transaction().id());
+    assert_eq!(tokio::join!(deposit("a"), deposit("b")), (Ok(()), Err(repeated.into())));
+    job.complete(None).await.unwrap();
+    let balances = ["a", "b"].map(|key| entity_support::balance(&accounts, key));
+    assert_eq!(join_all(balances).await, [Ok(100), Ok(0)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_job_depends_on_the_state_that_it_has_waited_for() {
+    let (_cluster, client, worker) = start(options()).await;
+    let accounts = client.entities::<entity_support::Account>(1);
+    order(&client, "a", "a1").await;
+    let job = expect(&worker, "a1").await;
+    let within = accounts.within(&job);
+    let funded = within.wait_until("a", SECOND, |it| (it.0 > 0).then_some(()));
+    assert_eq!(tokio::join!(funded, entity_support::change(&accounts, "a", 5)), (Ok(()), Ok(())));
+    entity_support::change(&accounts, "a", -5).await.unwrap();
+    assert!(matches!(job.complete(Some(event("done"))).await, Err(JobError::Conflict(_))));
 }

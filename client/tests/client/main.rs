@@ -32,6 +32,7 @@ mod feed;
 mod feed_all;
 mod final_decisions;
 mod forks;
+mod gate;
 mod gated;
 mod golden;
 mod groups;

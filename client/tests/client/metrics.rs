@@ -11,6 +11,7 @@ use metrics::{
     with_local_recorder,
 };
 use waltz_client::errors::AppendError;
+use waltz_client::operator::NodeId;
 use waltz_client::testing::TestCluster;
 use waltz_client::{
     AppendRequest, CallbackError, Client, ClientCallbacks, Mark, NoDatabase, Outcome, PartitionId,
@@ -43,7 +44,8 @@ impl Recorded {
     fn describe(&self, kind: &str, name: &KeyName, unit: Option<Unit>, meaning: &str) {
         let unit = unit.map_or("", |unit| unit.as_str());
         let row = format!("| `{}` | {kind} | {unit} | {meaning} |", name.as_str());
-        lock(&self.described).push(row);
+        let described = &mut *lock(&self.described);
+        described.extend((!described.contains(&row)).then_some(row));
     }
 
     fn number(&self, key: &Key) -> Arc<AtomicU64> {
@@ -302,5 +304,24 @@ fn a_snapshot_over_the_record_limit_is_counted() {
         // The clock is paused, so this returns once no task can run.
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(recorder.count("refused_snapshots"), 1);
+    });
+}
+
+#[test]
+fn calls_on_entities_are_counted_and_their_conflicts_are_no_failures() {
+    use crate::entity_support::{Account, balance, change};
+    recorded(async |recorder| {
+        let cluster = TestCluster::with_partitions(1);
+        let accounts = cluster.client(NoDatabase::newest()).await.entities::<Account>(1);
+        change(&accounts, "a", 5).await.unwrap();
+        cluster.fail_locks(2);
+        change(&accounts, "a", 5).await.unwrap();
+        assert_eq!(balance(&accounts, "a").await, Ok(10));
+        cluster.stop_node(NodeId(1)).await;
+        assert!(balance(&accounts.with_timeout(Duration::from_secs(1)), "a").await.is_err());
+        let counts = recorder.counts(["entity_calls", "commits", "declined", "failed", "appends"]);
+        assert_eq!(counts, [4, 2, 1, 1, 0]);
+        assert_eq!(recorder.durations("entity_call").last(), Some(&1.0));
+        assert_eq!(recorder.durations("entity_load").len(), 1);
     });
 }

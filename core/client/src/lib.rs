@@ -46,7 +46,9 @@ pub use call::{
 };
 pub use config::{ClientConfig, Partitions, Token};
 pub use event_kind::EventKind;
-pub use events::{EventHash, Events, InvalidEvents, Treatment, UndeclaredEvent};
+pub use events::{
+    ERASURE, EventHash, Events, InvalidEvents, REPAIR, Treatment, UndeclaredEvent, Unhandled,
+};
 pub use fact::{DatabaseFact, StoredFact};
 pub use fingerprint::Fingerprint;
 pub use io::{Attachment, ClientEffect, ClientInput, NodeQuestion, NotApplied};
@@ -55,6 +57,7 @@ pub use pace::Pace;
 pub use partition::{Obstacle, PartitionProgress, ServedMount};
 pub use trial::{TrialAppend, TrialReply, TrialRequest, TrialVerdict};
 
+pub mod gate;
 pub mod planted;
 #[doc(hidden)]
 pub mod read_model;

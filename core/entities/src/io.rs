@@ -10,9 +10,16 @@ use waltz_protocol::time::Time;
 
 use crate::claims::Claims;
 
+/// What the machine has to know of the driver's errors.
+pub trait Failure: Clone {
+    /// Whether a read has got no answer for a long time. A call with a deadline goes on waiting then.
+    fn is_outage(&self) -> bool;
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Config {
-    /// The id that the log shows on this client's transactions.
+    /// The id that the log shows on this client's transactions. It is [`ANY_REMOTE_CALLER`](crate::ANY_REMOTE_CALLER) in a
+    /// machine whose calls were decided elsewhere, on condition of versions. Each of those has a round of its own.
     pub client: ClientId,
     /// How many calls may be unanswered.
     pub max_calls: usize,
@@ -61,12 +68,17 @@ pub struct Name {
     pub lock: PartitionLocalLock,
     /// A hash of the request's contents.
     pub fingerprint: Option<String>,
+    /// Whether an earlier attempt without a fingerprint was another request. Otherwise only two fingerprints can differ.
+    pub is_strict: bool,
 }
 
 impl Name {
-    /// Whether the earlier attempt with this name was another request. Only two fingerprints can differ.
-    pub fn is_reused_after(&self, earlier: &Earlier) -> bool {
-        self.fingerprint.as_ref().zip(earlier.fingerprint.as_ref()).is_some_and(|(a, b)| a != b)
+    /// Whether the earlier attempt with this name was another request.
+    pub(crate) fn is_reused_after(&self, earlier: &Earlier) -> bool {
+        match (&self.fingerprint, &earlier.fingerprint) {
+            (Some(own), Some(its)) => own != its,
+            _ => self.is_strict,
+        }
     }
 }
 
@@ -135,7 +147,7 @@ pub enum Task {
     /// Appends the applied decisions at the mark of the last load. It ends with [`Outcome::Done`] once their changes are
     /// committed and cached, or with the reason why they are not.
     Append(Append),
-    /// Hands the round's only decision to its job. It ends with [`Outcome::Done`].
+    /// Hands the round's only decision to its job. It ends with [`Outcome::Done`] or [`Outcome::Repeated`].
     Stage(CallId),
 }
 
@@ -166,7 +178,9 @@ pub enum Outcome<E> {
         lock: LockId,
     },
     /// The server has no room for the append at the moment.
-    Busy,
+    Busy(E),
+    /// The job has already staged a decision with this request name.
+    Repeated(PartitionLocalLock, Earlier),
     /// The append is longer than this limit, in bytes.
     TooLong {
         limit: usize,
@@ -200,6 +214,8 @@ pub struct Proposal<E> {
     pub changed_locks: Vec<LockId>,
     /// Why it is invalid. It then has nothing but its names.
     pub refusal: Option<E>,
+    /// Set if a remote caller has lost to another client. It is the newest version that the caller had read.
+    pub lost_after: Option<Mark>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -31,10 +31,9 @@ mod queue;
 mod retries;
 mod round;
 
-pub use claims::{Claim, Claims, GIVE_UP_AFTER, LONGEST_LEASE};
+pub use claims::{ANY_REMOTE_CALLER, BACKOFF, Claim, Claims, GIVE_UP_AFTER, LONGEST_LEASE};
 pub use io::{
-    Answer, Append, Call, CallId, Config, Earlier, Effect, Entity, Input, Job, JobId, Loaded, Name,
-    Outcome, Proposal, RoundId, Searched, Task,
+    Answer, Append, Call, CallId, Config, Earlier, Effect, Entity, Failure, Input, Job, JobId,
+    Loaded, Name, Outcome, Proposal, RoundId, Searched, Task,
 };
-pub use machine::{BACKOFF, EntityMachine, RESULT_DELAY};
-pub use retries::Retries;
+pub use machine::{EntityMachine, RESULT_DELAY};

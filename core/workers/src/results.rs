@@ -182,6 +182,8 @@ pub enum Verdict {
     Refused(String),
     /// The final decision has failed, and says that no retry can help.
     Hopeless(String),
+    /// The final decision has broken a rule of the client's gate, which parks the job.
+    BrokeRule(String),
     /// The final decision has met a change that this process can't read.
     Unreadable(String),
     /// The attempt no longer has its job.

@@ -20,6 +20,7 @@ use super::guard::content_type;
 use super::lists::{TextMap, Texts, for_each_item};
 use super::parse;
 use super::parse::Seen;
+use super::parse::parse_json;
 use super::posted_query::PostedQuery;
 use super::query::Query;
 use super::refusal::Refusal;
@@ -111,7 +112,7 @@ impl Wanted {
         let mut query = Query::of(uri);
         if content_type(headers).eq_ignore_ascii_case("application/json") {
             query.end()?;
-            let mut posted: Posted = serde_json::from_slice(&body).map_err(|error| {
+            let mut posted: Posted = parse_json(&body).map_err(|error| {
                 Refusal::wrong(format_args!("the body is not a valid JSON transaction: {error}"))
             })?;
             if posted.partition.is_some() {

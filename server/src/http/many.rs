@@ -13,6 +13,7 @@ use super::attempt::{Attempt, InLog, TIMEOUT};
 use super::bounds::TRANSACTIONS;
 use super::callers::Caller;
 use super::lists::for_each_item;
+use super::parse::parse_json;
 use super::query::Query;
 use super::refusal::{Body, Refusal};
 use super::request_names::{RequestName, idempotency_key};
@@ -100,7 +101,7 @@ pub(super) fn read(request: &Parts, body: &[u8]) -> Result<Vec<Unit>, Refusal> {
 
 /// Like [`read`], for a request whose parameters the caller reads.
 pub(super) fn read_body(body: &[u8]) -> Result<Vec<Unit>, Refusal> {
-    let Envelope { transactions, atomic } = serde_json::from_slice(body).map_err(|error| {
+    let Envelope { transactions, atomic } = parse_json(body).map_err(|error| {
         Refusal::wrong(format_args!("the body is not a valid JSON list of `transactions`: {error}"))
     })?;
     let mut units: Vec<Unit> = Vec::new();

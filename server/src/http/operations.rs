@@ -14,6 +14,7 @@ use waltz_core::cluster::ALL_LOGS;
 
 use super::answer::json;
 use super::callers::Caller;
+use super::parse::parse_json;
 use super::path_params::named_log;
 use super::query::Query;
 use super::refusal::Refusal;
@@ -47,7 +48,7 @@ impl OperationRequest {
         let mut query = Query::of(&request.uri);
         let dry_run = query.one("dry_run", str::parse)?.unwrap_or_default();
         query.end()?;
-        let operation = serde_json::from_slice(body).map_err(|error| {
+        let operation = parse_json(body).map_err(|error| {
             Refusal::wrong(format_args!("the body is not a valid operation: {error}"))
         })?;
         Ok(Self { operation, dry_run })

@@ -84,6 +84,11 @@ pub(super) fn check_label_name(name: &str) -> Result<(), Refusal> {
     waltz_client::errors::ReservedLabel::check(name).map_err(Refusal::wrong)
 }
 
+/// Parses a body. Editors and shells on Windows begin a file with a byte order mark.
+pub(super) fn parse_json<'a, T: Deserialize<'a>>(body: &'a [u8]) -> serde_json::Result<T> {
+    serde_json::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body))
+}
+
 #[cfg(test)]
 mod tests {
     use waltz_client::Mark;

@@ -350,11 +350,14 @@ impl Instance {
             let tag = format!("{}={key}", Numbers::KIND).parse().expect("it names a lock");
             let mistake = match random.bits() % 4 {
                 0 if has_negatives => {
-                    AppendRequest::new("-1").label("key.0", key).append_lock(lock)
+                    AppendRequest::new("-1").label("key.0", key).append_lock(lock).forwarded()
                 }
                 1 if is_known => AppendRequest::new("20").append_lock(lock),
                 2 => AppendRequest::new(TAGGED.to_string()).tag(LockKind::Append, &tag),
-                _ => AppendRequest::new("{cents: 20}").label("key.0", key).append_lock(lock),
+                _ => AppendRequest::new("{cents: 20}")
+                    .label("key.0", key)
+                    .append_lock(lock)
+                    .forwarded(),
             };
             self.client.append(partition, mistake.timeout(PAUSE)).detach();
         }

@@ -59,6 +59,11 @@ pub(super) fn justify(
         EntityError::Append(AppendError::Refused(RefusedAppend::Server(AppendRefusal::Full))) => {
             may_append && has_met(FullDisk)
         }
+        // A writer without the entities' code has to try again by itself.
+        EntityError::Append(
+            AppendError::Failed(_)
+            | AppendError::Refused(RefusedAppend::Server(AppendRefusal::Busy)),
+        ) => is_in_storm && call.request.decision().is_some_and(|it| !it.versions.is_empty()),
         // Every replica that is up may have a record damaged, or be unable to read it.
         EntityError::Read(FeedError::Failed(_)) => {
             [FailingRead, Rot, Misdirect].into_iter().any(has_met)

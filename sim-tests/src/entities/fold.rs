@@ -69,6 +69,8 @@ impl Version {
 pub(super) struct Fold {
     /// For each step, the end of its atomic group.
     ends: Vec<Mark>,
+    /// For each step, its first transaction.
+    starts: Vec<Mark>,
     histories: BTreeMap<EntityId, Vec<Entry>>,
     /// The versions of each entity, each with its first moment.
     versions: BTreeMap<EntityId, Vec<(usize, Version)>>,
@@ -118,6 +120,12 @@ impl Fold {
     ) -> Result<Ledger, TransactionId> {
         let Version { state, blocked_by, note } = self.version(entity, moment);
         note.filter(|_| !reads_notes).or(blocked_by).map_or(Ok(state), Err)
+    }
+
+    /// Whether an entity was changed or repaired after a mark, and before a moment.
+    pub(super) fn is_changed(&self, entity: EntityId, after: Mark, moment: usize) -> bool {
+        let mut versions = self.versions.get(&entity).into_iter().flatten();
+        versions.any(|(first, _)| *first <= moment && self.starts[first - 1] > after)
     }
 
     fn version(&self, entity: EntityId, moment: usize) -> Version {
@@ -193,6 +201,7 @@ impl Fold {
                 other => other,
             });
             self.push(entity, (record.id(), change));
+            self.starts.push(record.id().mark());
             self.ends.push(record.id().mark());
         }
         Ok(())
@@ -232,6 +241,7 @@ impl Fold {
                 }
             }
         }
+        self.starts.push(id.mark());
         self.ends.push(end);
         self.commits.push(commit);
     }

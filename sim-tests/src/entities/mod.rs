@@ -16,7 +16,7 @@
 //! |---|---|
 //! | `model.rs`, `request.rs` | the entity types; the requests and answers of calls |
 //! | `instance.rs`, `workload.rs`, `jobs.rs` | what an instance does in each phase; its calls in the storm; its worker |
-//! | `service.rs`, `feed.rs` | its use of the client |
+//! | `service.rs`, `remote.rs`, `feed.rs` | its use of the client, with and without the entities' code |
 //! | `observations.rs`, `fold.rs` | the evidence: what callers were told, and what the log has |
 //! | `oracle.rs`, `failures.rs`, `coverage.rs` | the checks of answers, of errors, and of a set of runs |
 
@@ -29,6 +29,7 @@ mod jobs;
 mod model;
 mod observations;
 mod oracle;
+mod remote;
 mod request;
 mod service;
 mod workload;

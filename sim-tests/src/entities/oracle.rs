@@ -180,6 +180,14 @@ impl<'a> Oracle<'a> {
             refusals.push(Answer::WrongLayout);
         }
         match request {
+            Request::Decide(Decision { legs, versions, .. })
+                if legs
+                    .iter()
+                    .zip(versions)
+                    .any(|(leg, it)| fold.is_changed(leg.0, *it, moment)) =>
+            {
+                return vec![(Answer::Stale, Vec::new())];
+            }
             Request::Decide(decision) => {
                 refusals.extend(self.repeats(*partition, decision, moment));
                 if refusals.is_empty() {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use waltz_client::TransactionId;
 use waltz_client::errors::EntityError;
+use waltz_client::{Mark, TransactionId};
 
 use super::model::{EntityId, Ledger, Posting};
 
@@ -45,6 +45,8 @@ pub(super) struct Decision {
     pub(super) timeout: Option<Duration>,
     /// The transaction of the job that the decision belongs to.
     pub(super) job: Option<TransactionId>,
+    /// The versions that it was decided on, if its writer lacks the entities' code.
+    pub(super) versions: Vec<Mark>,
 }
 
 /// What a decision does if a balance is too low for its amount.
@@ -126,6 +128,8 @@ pub(super) enum Answer {
     Repeated(TransactionId, Option<Vec<Ledger>>),
     /// The name is in this transaction, with another fingerprint.
     Reused(TransactionId),
+    /// An entity no longer has the version that the writer has read.
+    Stale,
     Repaired,
     NotBlocked,
     /// The layout in the log has another number of partitions.

@@ -153,7 +153,7 @@ fn changes<N, M>(padded: Padded) -> Vec<Change<N, M>> {
     Vec::from_iter(padded.map(|(posting, padding)| change(posting, padding)))
 }
 
-fn answer_of(error: EntityError) -> Answer {
+pub(super) fn answer_of(error: EntityError) -> Answer {
     match error {
         EntityError::Panicked(message) => Answer::Panicked(message),
         EntityError::Rejected(reason) => Answer::Rejected(reason),

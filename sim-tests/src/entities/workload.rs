@@ -19,6 +19,8 @@ const SHORT_TIME: Duration = Duration::from_millis(20);
 /// All instances draw the same request name for this long.
 const NAME_PERIOD: Duration = Duration::from_millis(250);
 
+const REMOTE_ATTEMPTS: usize = 5;
+
 pub(super) fn below(random: &mut Random, bound: usize) -> usize {
     (random.bits() % bound as u64) as usize
 }
@@ -82,6 +84,18 @@ impl<N: Note> Instance<N> {
                 let calls =
                     (0..2 + below(random, 4)).map(|_| service.decide(self.draw(home, random)));
                 join_all(calls).await;
+            }
+            // The writer races a decision, and retries as a caller of the HTTP routes does.
+            64..72 => {
+                let legs = self.draw(home, random).legs;
+                let write = async {
+                    for _ in 0..REMOTE_ATTEMPTS {
+                        if service.write_remotely(legs.clone()).await != Some(Answer::Stale) {
+                            break;
+                        }
+                    }
+                };
+                join(write, service.decide(Decision::on([(legs[0].0, Some(1))]))).await;
             }
             _ => {
                 let decision = self.draw(home, random);
@@ -185,7 +199,8 @@ impl<N: Note> Instance<N> {
             Foreign::Tag => json(posting(5)).tag(LockKind::Append, &tag_of(account)),
             Foreign::Lock => json(posting(5)).append_lock(lock),
         };
-        let request = request.event(FOREIGN).label("account", account.key).retries(u32::MAX);
+        let request =
+            request.event(FOREIGN).label("account", account.key).retries(u32::MAX).forwarded();
         // The oracle learns from the log what was committed.
         _ = self.service.client.append(account.partition(self.service.partitions), request).await;
     }

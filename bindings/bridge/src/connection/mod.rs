@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tracing::Dispatch;
 use waltz_client::errors::ConnectError;
 use waltz_client::{
-    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, FeedMode, Health,
+    AppendRequest, CatchUp, Client, ClientCallbacks, ClientConfig, Events, FeedMode, Health,
     HistoryOptions, NoDatabase, Partitions, Rebuild, RebuildOptions, RequestName, Resolution,
     SubmitOptions, TransactionId, read_settings,
 };
@@ -40,6 +40,8 @@ pub(crate) struct Connection {
     read_model_kinds: Vec<String>,
     service: Option<String>,
     client: OnceLock<Client>,
+    /// The declaration of the database, which applies transactions before `client` is set.
+    events: OnceLock<Events>,
     closing: Signal,
     /// Queues callback tasks. The client's thread owns the strong sender, so the queue closes when that thread ends.
     telling: mpsc::WeakUnboundedSender<Value>,
@@ -88,6 +90,7 @@ impl Connection {
             read_model_kinds,
             service,
             client,
+            events: OnceLock::new(),
             closing,
             telling,
             tasks,
@@ -108,7 +111,9 @@ impl Connection {
     }
 
     fn callbacks(&self, table: Option<Arc<Table>>) -> Result<Callbacks, Fault> {
-        Ok(Callbacks::new(self.asking()?, table, self.read_model_kinds.clone()))
+        let callbacks = Callbacks::new(self.asking()?, table, self.read_model_kinds.clone());
+        ClientCallbacks::events(&callbacks).into_iter().for_each(|it| _ = self.events.set(it));
+        Ok(callbacks)
     }
 
     /// Takes the marks table of the callbacks, if they have one.
@@ -221,7 +226,11 @@ impl Connection {
         let order_key =
             arguments.optional(|it| it.number("an order key").map(i64::cast_unsigned))?;
         let how = (partition, order_key.into_iter().fold(options, SubmitOptions::order_key));
-        Ok(Call::answer(Arc::new(Submitted::new(client, how, self.closing.listener(), reporter))))
+        let submit = || Submitted::new(client, how, self.closing.listener(), reporter);
+        Ok(Call::answer(Arc::new(match crate::workers::take_handler(&mut arguments)? {
+            Some(handler) => handler.enter(submit),
+            None => submit(),
+        })))
     }
 
     /// The calls that ask the cluster.
@@ -328,6 +337,11 @@ impl Target for Connection {
             "metrics" => {
                 let snapshot = self.client.get().map(|client| self.recorder.snapshot(client));
                 return Ok(Call::answer(snapshot.unwrap_or_else(|| list![])));
+            }
+            // It precedes each `decrypt` in this client's callbacks, through the vault of any client.
+            "before_decrypt" => {
+                let checked = self.events.get().map_or(Ok(()), Events::check_decrypt);
+                return checked.map(Call::answer).map_err(Fault::invalid);
             }
             "hold" => return Ok(Call::answer(Arc::new(Hold { _holder: self.engine.hold() }))),
             "begin_to_close" => {

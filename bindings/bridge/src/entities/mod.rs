@@ -11,7 +11,7 @@ mod rounds;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 
 use remote::{Attached, Failure, Remote, RemoteDecision, RemoteType, Reply, Task};
@@ -19,6 +19,7 @@ use rounds::continue_here;
 use tokio::sync::{mpsc, oneshot};
 use tracing::dispatcher::{self, WeakDispatch};
 use waltz_client::errors::EntityError;
+use waltz_client::gate::Unhandled;
 use waltz_client::untyped_entities::{
     CallOptions, Earlier, Engine, Rejected, Target as Entity, keyed_changes,
 };
@@ -32,6 +33,7 @@ use crate::running_jobs::RunningJobs;
 use crate::value::call::Call;
 use crate::value::fault::Fault;
 use crate::value::{Arguments, Target, Value, list, lock_kind_name};
+use crate::workers::take_handler;
 
 pub(crate) struct Entities {
     client: Client,
@@ -47,6 +49,7 @@ pub(crate) struct Entities {
     /// How long a wait for the read model takes, unless the call has a timeout.
     request_timeout: Duration,
     log: WeakDispatch,
+    decrypt_warning: Once,
 }
 
 /// An entity, as the binding has named it.
@@ -81,6 +84,7 @@ impl Entities {
             jobs,
             request_timeout,
             log: runtime.log().clone(),
+            decrypt_warning: Once::new(),
         }))
     }
 
@@ -131,7 +135,8 @@ impl Entities {
     }
 
     /// Takes the decision's number, its entities, and optionally its job, its timeout, its request name and its
-    /// fingerprint. A decision that was discarded because of a request name returns the earlier transaction and its answer.
+    /// fingerprint, then the job whose handler calls, and the labels of the caller's trace.
+    /// A decision that was discarded because of a request name returns the earlier transaction and its answer.
     fn decide(&self, mut arguments: Arguments) -> Result<Call, Fault> {
         let decision =
             RemoteDecision { remote: self.remote.clone(), number: arguments.number("a decision")? };
@@ -146,14 +151,20 @@ impl Entities {
         let fingerprint = arguments.optional(|it| it.bytes("a fingerprint"))?;
         let request =
             request.map(|request| fingerprint.into_iter().fold(request, Request::fingerprint));
+        let handler = take_handler(&mut arguments)?;
+        let trace = arguments.optional(|it| it.pairs("a label"))?.unwrap_or_default();
         Ok(Call::polled(async move {
             let targets = Vec::from_iter(entities.iter().map(Named::entity));
             let mut deciding = pin!(Engine::decide(
                 &targets,
                 Arc::new(decision),
-                CallOptions { request, staging, timeout }
+                CallOptions { request, staging, timeout, trace }
             ));
-            let earlier = poll_fn(|cx| continue_here(|| deciding.as_mut().poll(cx))).await?;
+            let deciding = poll_fn(|cx| continue_here(|| deciding.as_mut().poll(cx)));
+            let earlier = match handler {
+                Some(handler) => handler.run(deciding).await?,
+                None => deciding.await?,
+            };
             Ok(earlier.map(|Earlier { id, answer, .. }| list![id, answer]).into())
         }))
     }
@@ -212,6 +223,21 @@ impl Target for Entities {
                 locked(&self.attached).draft = Some((draft, at));
                 Call::answer(())
             }
+            // It precedes each `decrypt` in an entity's `apply`, and takes whether the change is new. A stored change must
+            // not block its entity.
+            "before_decrypt" => {
+                if arguments.flag("whether the change is new")? {
+                    return Err(Fault::invalid(Unhandled::DecryptInEntity));
+                }
+                self.decrypt_warning.call_once(|| {
+                    let _log = self.log.upgrade().map(|log| dispatcher::set_default(&log));
+                    tracing::warn!(
+                        "{}; new changes that do so are refused",
+                        Unhandled::DecryptInEntity
+                    );
+                });
+                Call::answer(())
+            }
             "close" => {
                 let forgotten = locked(&self.types).remove(&arguments.number("a type")?);
                 drop(forgotten);
@@ -231,14 +257,15 @@ impl Target for Entities {
                     Ok(named.entity().repair(id, &changes, &reason, timeout).await?.into())
                 })
             }
-            // Takes an entity, the number of the decision that is the condition, and the timeout.
+            // Takes an entity, the number of the decision that is the condition, the timeout, and optionally a job.
             "wait_until" => {
                 let named = self.take_entity(&mut arguments)?;
                 let number = arguments.number("a decision")?;
                 let condition = Arc::new(RemoteDecision { remote: self.remote.clone(), number });
                 let timeout = arguments.duration("a timeout")?;
+                let staging = arguments.optional(|it| self.jobs.find(it.number("a job")?))?;
                 Call::polled(async move {
-                    Ok(named.entity().wait_until(condition, timeout).await?.into())
+                    Ok(named.entity().wait_until(condition, timeout, staging).await?.into())
                 })
             }
             "wait_until_applied" => {

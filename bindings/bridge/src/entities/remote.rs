@@ -334,6 +334,7 @@ fn take_proposal(arguments: &mut Arguments) -> Result<Proposal, Fault> {
     Ok(Proposal {
         changes: changes.collect(),
         builder: None,
+        lost_after: None,
         answer: fields.optional(|it| it.text("an answer"))?,
         waits: fields.flag("whether it waits")?,
     })

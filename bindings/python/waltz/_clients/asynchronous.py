@@ -8,6 +8,7 @@ from typing import Any, Unpack, overload
 
 from .._errors import ApplicationFailed, WaltzError
 from .._execution.callbacks import Callbacks, in_callback, logger
+from .._execution.caller import before_append
 from .._execution.closing import Deadline
 from .._execution.decision import Decided, Decision, Submission, decided, is_lazy_value
 from .._execution.draft import AppendedOnce, Draft, alone
@@ -148,7 +149,8 @@ class AsyncClient(AsyncEntityDecisions):
         retries: int | None,
     ) -> Decided[Any]:
         self._calls.check_loop()
-        submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries)
+        is_final = target is not self._native
+        submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries, is_final)
         try:
             if self._recording is not None and target is self._native:
                 self._recording.record(submission.native, decide, asyncio.get_running_loop())
@@ -193,6 +195,7 @@ class AsyncClient(AsyncEntityDecisions):
         if isinstance(data, Draft):
             group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
             return await self.append_group(partition, group, unless=unless, at=at, timeout=timeout, retries=retries)
+        before_append()
         # This is the hot path, so absent arguments skip their function calls.
         if self._deadlocks.callbacks:
             self._deadlocks.before_applied(partition)
@@ -215,6 +218,7 @@ class AsyncClient(AsyncEntityDecisions):
         retries: int | None = None,
     ) -> int:
         """Appends all `drafts` with consecutive ids, or none of them. Returns the id of the last one."""
+        before_append()
         id: int = await self._ask("append", *self._group_arguments(partition, drafts, unless, at, timeout, retries))
         return id
 

@@ -6,6 +6,7 @@ from typing import Unpack
 
 from .._errors import ApplicationFailed
 from .._execution.callbacks import Callbacks
+from .._execution.caller import before_append
 from .._execution.closing import Deadline
 from .._execution.decision import Decided, Decision, Submission, decided, is_lazy_value
 from .._execution.draft import AppendedOnce, Draft, alone, group_arguments
@@ -138,7 +139,8 @@ class Client(EntityDecisions):
         retries: int | None,
     ) -> Decided[T]:
         """`target` is the native client, or the native job whose final decision this is."""
-        submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries)
+        is_final = target is not self._native
+        submission = Submission(target, self._deadlocks, self._closer, partition, timeout, retries, is_final)
         try:
             if self._recording is not None and target is self._native:
                 self._recording.record(submission.native, decide, None)
@@ -195,6 +197,7 @@ class Client(EntityDecisions):
             group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
             return self.append_group(partition, group, unless=unless, at=at, timeout=timeout, retries=retries)
         self._deadlocks.before_applied(partition)
+        before_append()
         id: int = self._native.ask(
             "append", partition, checked_mark(at), micros(timeout), retries,
             data, header, event, label_pairs(labels),
@@ -223,6 +226,7 @@ class Client(EntityDecisions):
         Closing the client waits for the append. A failure is logged if nobody calls `result`. If the `Pending` of a
         failed append was dropped, leaving the client's `with` block also raises `AppendsFailed`.
         """
+        before_append()
         if isinstance(data, Draft):
             group = alone(data, header, event, labels, write_locks, read_locks, append_locks, tags)
             fields = group_arguments(group, None, current_labels())
@@ -248,6 +252,7 @@ class Client(EntityDecisions):
 
         Together they have to fit the limit of one record. `append` describes the other arguments.
         """
+        before_append()
         id: int = self._native.ask("append", *self._group_arguments(partition, drafts, unless, at, timeout, retries))
         return id
 

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any, Self
 
 from .._errors import Unreadable, WouldDeadlock
 from .._execution.draft import Repeated
+from .._execution.caller import handled_job, is_in_tried_decision
 from .._execution.jobs import Job
 from .._gevent import thread_or_greenlet
 from .._native import Transaction, library
 from .._support.changes import NotUnderstood, encode_all
+from .._support.tracing import label_pairs
 from .._values import Data, micros, partition_of
 from .connection import Connection
 from .entity import Entity
@@ -128,7 +130,7 @@ class _Handle[E: Entity]:
     def _address(self, key: str) -> tuple[int, str, str]:
         """Returns the type, key and home, for a call that is about to wait for the entity."""
         entity = EntityRef(self, key)
-        _refuse_deadlock(entity)
+        _refuse_deadlock(entity, self._job)
         return entity._address
 
 
@@ -218,7 +220,7 @@ class Entities[E: Entity](_Handle[E]):
         """
         call = Condition(condition)
         with self._worker.running_call(call):
-            self._worker.native.ask("wait_until", *self._address(key), call.number, micros(timeout))
+            self._worker.native.ask("wait_until", *self._address(key), call.number, micros(timeout), self._job)
         state: E = call.result()
         return state
 
@@ -303,7 +305,7 @@ class AsyncEntities[E: Entity](_Handle[E]):
         """Waits until the entity's state meets a condition, which is a plain function, and returns that state."""
         call = Condition(condition)
         with self._worker.running_call(call):
-            arguments = *self._address(key), call.number, micros(timeout)
+            arguments = *self._address(key), call.number, micros(timeout), self._job
             await self._client._calls.ask(self._worker.native, "wait_until", arguments)
         state: E = call.result()
         return state
@@ -396,17 +398,19 @@ def _arguments(
                 raise ValueError("a decision can be part of only one job, but its handles are `within` different ones")
             job = handle._job
         addresses.append(entity._address)
-    _refuse_deadlock(entities[0])
-    return call.number, addresses, job, None if timeout is None else micros(timeout), request, fingerprint
+    _refuse_deadlock(entities[0], job)
+    limit = None if timeout is None else micros(timeout)
+    return call.number, addresses, job, limit, request, fingerprint, handled_job(), label_pairs(None)
 
 
-def _refuse_deadlock(entity: EntityRef[Any]) -> None:
+def _refuse_deadlock(entity: EntityRef[Any], job: int | None) -> None:
     """Checks a call that is about to wait for an entity."""
     handle = entity._handle
     handle._worker.native.check_process()
     if EntityWorker.running and thread_or_greenlet() in EntityWorker.running:
         raise WouldDeadlock("an entity's code can't wait for entities: read them first, or pass all to `Client.decide`")
-    if handle._client._deadlocks.callbacks:
+    # The native library moves a job's final decision out of its trial.
+    if handle._client._deadlocks.callbacks and not (job is not None and is_in_tried_decision()):
         handle._client._deadlocks.before_applied(handle.partition(entity.key))
 
 

@@ -21,8 +21,8 @@ class EntityWorker:
     Its thread ends with the client. It has no reference to the client or to a handle, so that both can be forgotten.
     """
 
-    running: ClassVar[set[Hashable]] = set()
-    """The threads or greenlets that are performing a task."""
+    running: ClassVar[dict[Hashable, EntityWorker]] = {}
+    """The threads or greenlets that are performing a task, each with its worker."""
 
     def __init__(self, client: Object) -> None:
         self.native: Object = client.ask("entities")
@@ -35,6 +35,8 @@ class EntityWorker:
         """The index of the change at which the task `apply` has failed, and whether that change was decoded."""
         self._step = 0
         """How far the task `all` has got."""
+        self._applies_new: bool | None = None
+        """During the task `apply`, whether its changes are new."""
         threading.Thread(target=self._run, name="waltz-entities", daemon=True).start()
 
     def open(self, type: EntityType, partitions: int, capacity: int | None) -> int:
@@ -49,6 +51,13 @@ class EntityWorker:
         if not self.native.inherited:
             self.native.ask("close", type)
 
+    @classmethod
+    def before_decrypt(cls) -> None:
+        """Tells the native library if an entity's `apply` is about to decrypt."""
+        worker = cls.running.get(thread_or_greenlet())
+        if worker is not None and worker._applies_new is not None:
+            worker.native.ask("before_decrypt", worker._applies_new)
+
     @contextlib.contextmanager
     def running_call(self, call: Call) -> Iterator[None]:
         self.calls[call.number] = call
@@ -61,14 +70,15 @@ class EntityWorker:
         try:
             task = None
             while task := task or self.native.ask_in_background("next"):
-                self.running.add(caller := thread_or_greenlet())
+                caller = thread_or_greenlet()
+                self.running[caller] = self
                 try:
                     task = self.native.ask("answer", self._perform(task))
                 # No exception may end the thread, because decisions would wait for it.
                 except BaseException as error:
                     task = self.native.ask("fail", message_of(error), *self._failed_change, self._step)
                 finally:
-                    self.running.discard(caller)
+                    del self.running[caller]
                 let_others_run()
         except Closed:
             # Under gevent this is a greenlet, and so it is copied into a forked child.
@@ -93,7 +103,11 @@ class EntityWorker:
                     self._perform(one)
             case ["apply", type, number, changes, decision, is_strict]:
                 state = None if number is None else states[number]
-                self._apply(types[type], state, changes, self.calls.get(decision), is_strict)
+                self._applies_new = decision is not None
+                try:
+                    self._apply(types[type], state, changes, self.calls.get(decision), is_strict)
+                finally:
+                    self._applies_new = None
             case ["copy", type, new, number]:
                 states[new] = types[type].copy(states[number])
             case ["try_copy", type, number]:

@@ -6,9 +6,11 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
 from .._errors import WaltzError, failure_of
+from .._execution.caller import before_decrypt
 from .._support.functions import finished
 from .._values import Data
 from .connection import Connection
+from .entity_worker import EntityWorker
 
 ERASED = "waltz-erased"
 """The event that `Vault.erase` appends to every partition. Its data is the person's id."""
@@ -79,12 +81,12 @@ class Vault:
 
     def decrypt(self, encrypted: str) -> bytes | None:
         """Returns `None` if the person was erased. Raises `ValueError` if the text was changed or its key is lost."""
-        value: bytes | None = self._call("decrypt", encrypted)
+        value: bytes | None = self._decrypt("decrypt", encrypted)
         return value
 
     def decrypt_many(self, encrypted: Iterable[str | None]) -> list[bytes | None]:
         """Like `decrypt` for each text, with one lookup for each 1,000. `None` gives `None`."""
-        values: list[bytes | None] = self._call("decrypt_many", _listed(encrypted))
+        values: list[bytes | None] = self._decrypt("decrypt_many", _listed(encrypted))
         return values
 
     def blind(self, value: Data) -> str:
@@ -110,6 +112,11 @@ class Vault:
     def _refuse_in_callback(self) -> None:
         for partition in range(self._client.partitions):
             self._client._deadlocks.before_applied(partition)
+
+    def _decrypt(self, *arguments: object) -> Any:
+        before_decrypt()
+        EntityWorker.before_decrypt()
+        return self._call(*arguments)
 
     def _call(self, *arguments: object) -> Any:
         call = self._client._native.ask("vault", self._has_bulk_operations, *arguments)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypedDict
 from .._errors import Closed, InDoubt
 from .._execution.callbacks import logger
 from .._execution.caller import Caller
+from .._execution.closing import Closer
 from .._execution.decision import Decision
 from .._execution.draft import Repeated
 from .._execution.jobs import Job
@@ -124,6 +125,10 @@ def _close_micros(timeout: float | None) -> int | None:
     return None if timeout is None or timeout > threading.TIMEOUT_MAX else micros(timeout)
 
 
+def _job(task: list[Any], closer: Closer, timeout: float) -> Job:
+    return Job(task, Caller(closer, time.monotonic() + timeout, job=task[5]))
+
+
 def _log_close(has_finished_jobs: bool) -> None:
     if not has_finished_jobs:
         with contextlib.suppress(Exception):
@@ -205,7 +210,7 @@ class Worker:
         self._threads.add(threading.current_thread())
         try:
             while task := runner.ask_in_background("next"):
-                self._attempt(Job(task, Caller(self._client._closer, time.monotonic() + self._timeout)))
+                self._attempt(_job(task, self._client._closer, self._timeout))
         finally:
             end_thread()
             self._threads.discard(threading.current_thread())
@@ -328,7 +333,7 @@ class AsyncWorker:
         late = f"the handler took longer than {timeout} s"
         while task := await self._client._calls.ask(runner, "next"):
             # In a task of its own, a handler that is cancelled does not end this loop.
-            job = Job(task, Caller(self._client._closer, time.monotonic() + timeout))
+            job = _job(task, self._client._closer, timeout)
             attempt = self._spawn(self._attempt(job))
             timer = loop.call_later(timeout, attempt.cancel, late)
             try:

@@ -26,7 +26,9 @@ class Caller:
         "decides",
         "failure",
         "has_ended",
+        "is_final",
         "is_submitted",
+        "job",
         "loan",
         "open_snapshots",
     )
@@ -40,6 +42,8 @@ class Caller:
         is_submitted: bool = False,
         loan: Loan | None = None,
         asker: Object | None = None,
+        job: Object | None = None,
+        is_final: bool = False,
     ) -> None:
         self._closer = closer
         self.deadline = deadline
@@ -48,8 +52,12 @@ class Caller:
         """True for a decision that a client executes, unlike a job's handler or a test's constructed decision."""
         self.loan = loan
         """Set if the decision runs in a trial."""
-        self.asker = asker
-        """Set if the outcome goes to a submission, which has to know whether the decision has read."""
+        self.asker = asker or job
+        """Set if the outcome goes to a submission or a job, which has to know whether the decision has read."""
+        self.job = job
+        """The native job, if this is its handler."""
+        self.is_final = is_final
+        """True for a job's final decision. It runs outside of a trial if it uses entities."""
         self.decides = decides
         """False for a callback, whose outcome does not depend on snapshots."""
         self.failure: Exception | None = None
@@ -125,3 +133,22 @@ def is_in_tried_decision() -> bool:
 def current_caller() -> Caller | None:
     caller = _current.get()
     return None if caller is None or caller.has_ended else caller
+
+
+def handled_job() -> Object | None:
+    """The native job whose handler is running, for the native library's rules about writes."""
+    caller = _current.get()
+    return None if caller is None or caller.has_ended else caller.job
+
+
+def before_append() -> None:
+    """Checks an append without a request name."""
+    if _current.get() is not None and (job := handled_job()) is not None:
+        job.ask("before_append")
+
+
+def before_decrypt() -> None:
+    """Lets a database refuse values that its callbacks decrypt, whichever client the vault belongs to."""
+    caller = current_caller()
+    if caller is not None and not caller.decides and caller._closer is not None:
+        caller._closer._native.ask("before_decrypt")

@@ -12,7 +12,7 @@ from .._iterators import consume
 from .._native import Object
 from .._support.tracing import current_labels, with_trace
 from .._values import Data, Lock, Query, alternatives, checked_mark, micros
-from .caller import Caller
+from .caller import Caller, handled_job
 from .closing import Closer
 from .deadlocks import Deadlocks
 from .draft import Draft, Repeated, alone, group_arguments, members
@@ -146,6 +146,7 @@ class Submission:
         partition: int,
         timeout: float | None,
         retries: int | None,
+        is_final: bool,
     ) -> None:
         deadlocks.before_applied(partition)
         self._deadlocks = deadlocks
@@ -153,11 +154,12 @@ class Submission:
         self._timeout = timeout
         self._deadline = None if timeout is None else time.monotonic() + timeout
         self._closer = closer
+        self._is_final = is_final
         self._trace = current_labels()
         self._decision: Decision | None = None
         self.error: Exception | None = None
         """What the latest execution raised."""
-        self.native: Object = client.ask("submit", partition, micros(timeout), retries)
+        self.native: Object = client.ask("submit", partition, micros(timeout), retries, None, None, handled_job())
         self._caller = deadlocks.current()
         deadlocks.enter_submit(self._caller)
 
@@ -165,7 +167,9 @@ class Submission:
         if (left := self.seconds_left()) is not None and left <= 0:
             raise TimedOut(f"the timeout of {self._timeout} s expired before the decision's turn; nothing was appended")
         loan = find_loan(step[3] if len(step) > 3 else None)
-        caller = Caller(self._closer, self._deadline, is_submitted=True, loan=loan, asker=step[1])
+        caller = Caller(
+            self._closer, self._deadline, is_submitted=True, loan=loan, asker=step[1], is_final=self._is_final
+        )
         self._decision = Decision(self._partition, step[2], step[1], caller)
         self.error = None
         return self._decision

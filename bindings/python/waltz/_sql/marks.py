@@ -136,7 +136,7 @@ class Marks[L: Lease]:
         if caller is not None and caller.is_submitted:
             if caller.loan is not None and caller.loan.is_for(self._machine.get()):
                 return LentSnapshot(caller.loan, caller, self._options.new_runtime())
-            if self._has_trials and decision is not None:
+            if self._has_trials and decision is not None and not caller.is_final:
                 raise DatabaseError(
                     "this database has trials, but the decision does not run in one of them: submit it with a client "
                     "whose `callbacks` are the database itself and not a wrapper, or pass `trials=False`"

@@ -85,6 +85,8 @@ struct State {
     /// Whether there may have been a rollback to a savepoint, also in an earlier phase.
     has_rolled_back: bool,
     tried_writes: TriedWrites,
+    /// Whether the statements of a batch are added to `tried_writes` too.
+    records_batch: bool,
     /// Whether the after-commit hooks of the transaction that is being applied may have run before.
     are_hooks_in_doubt: bool,
     /// Whether the transaction that is being applied counts among the `skipped_hooks`.
@@ -208,9 +210,11 @@ impl Guard {
         state.failure = failure.cloned();
         state.savepoints = savepoints;
         state.has_changed_setting |= state.phase.is_some() && effects.changes_setting;
+        if state.phase == Some(Phase::Apply) || state.records_batch {
+            state.tried_writes.record(self.dialect, &tokens);
+        }
         if state.phase == Some(Phase::Apply) {
             state.traces.record(self.dialect, &tokens, &effects);
-            state.tried_writes.record(self.dialect, &tokens);
             if self.writes.is_some() {
                 state.named_tables.record(&tokens);
             }
@@ -344,6 +348,11 @@ impl Guard {
 
     pub(crate) fn take_named_tables(&self) -> NamedTables {
         std::mem::take(&mut self.lock().named_tables)
+    }
+
+    /// Has [`Self::take_tried_writes`] return the writes of the current batch.
+    pub(crate) fn record_batch(&self) {
+        self.lock().records_batch = true;
     }
 
     pub(crate) fn take_tried_writes(&self) -> TriedWrites {

@@ -1,4 +1,4 @@
-//! Collects what the `apply` of a tried decision writes, for the checks of owned tables and generated keys.
+//! Collects what one `apply` writes, for the checks of owned tables and generated keys.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::rows::Constraints;
 const CONTENT_TYPES: &str = "django_content_type";
 
 /// The writes that the text of the statements shows.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TriedWrites {
     /// Each table that gets new rows.
     filled: BTreeSet<Target>,
@@ -50,6 +50,13 @@ impl TriedWrites {
                 self.created.extend(table_at(&rest[name..]).map(|(target, _)| target.table));
             }
         }
+    }
+
+    /// Whether only the catalog can tell that these writes follow the rules.
+    pub(crate) fn needs_check(&self, owned: &OwnedTables) -> bool {
+        owned.is_declared() && *self != Self::default()
+            || !self.sequences.is_empty()
+            || self.inserts.iter().any(Insert::may_omit)
     }
 
     pub(crate) fn table_names(&self) -> BTreeSet<String> {

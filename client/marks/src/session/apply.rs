@@ -167,11 +167,15 @@ impl<E> Session<E> {
             self.backoff = Backoff::default();
             match attempt {
                 Attempt::Committed(end) => {
-                    let mut known = self.instance.known();
-                    known.batch_limit(partition).committed();
-                    known.collisions.committed();
-                    known.feeds.skipped_hooks += self.guard.take_skipped_hooks();
+                    {
+                        let mut known = self.instance.known();
+                        known.batch_limit(partition).committed();
+                        known.collisions.committed();
+                        known.feeds.skipped_hooks += self.guard.take_skipped_hooks();
+                    }
                     progress.applied(end);
+                    self.judge_batch().await;
+                    self.report_passed_corrections(partition, selection, start..end).await;
                 }
                 Attempt::AppliedElsewhere(applied) => {
                     let mut known = self.instance.known();
@@ -463,9 +467,11 @@ impl<E> Session<E> {
             let id = TransactionId(batch.first.0 + (offset - batch.offsets.start) as u64);
             session.are_hooks_in_doubt(batch.partition, id)
         };
+        self.record_batch();
         if together && indexes.len() > 1 && !batch.selection.has_named(&batch.offsets) {
             self.guard.set_hooks_in_doubt(is_in_doubt(self, batch.offsets.start));
             let reply = self.port.ask(Step::ApplyTogether(indexes)).await;
+            self.note_writes(batch.selection.common_event(&batch.offsets));
             let is_declined = matches!(reply, Reply::Declined);
             let warning = self.judge(reply)?.map(|error| {
                 format!(
@@ -499,6 +505,7 @@ impl<E> Session<E> {
             self.guard.next_transaction();
             self.guard.set_hooks_in_doubt(is_in_doubt(self, offset));
             let reply = self.port.ask(Step::Apply(batch.selection.index(offset))).await;
+            self.note_writes(batch.selection.common_event(&(offset..offset + 1)));
             if let Some(error) = self.judge(reply)? {
                 return self.give_up(layout, Attempt::Rejected(offset, error)).await;
             }

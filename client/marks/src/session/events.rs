@@ -161,6 +161,25 @@ impl<E> Session<E> {
         Ok(())
     }
 
+    /// Warns of the erasures and repairs that a committed batch has passed, although the service has not ignored them.
+    pub(super) async fn report_passed_corrections(
+        &mut self,
+        partition: PartitionId,
+        selection: &Selection,
+        offsets: Range<usize>,
+    ) {
+        let Some(events) = self.instance.events.clone() else { return };
+        let passed = selection.passed_in(offsets).into_iter().filter_map(|(_, event)| event);
+        for event in BTreeSet::from_iter(passed.filter(|event| events.is_silent_on(event))) {
+            self.warn(format!(
+                "partition {partition}: the database has passed a transaction with the event {event:?}, which it has not \
+                 declared. Declare \"{event}:ignored\" if that concerns none of its tables, or else declare \"{event}\" and \
+                 rebuild the database. Until then, the service may refuse to start"
+            ))
+            .await;
+        }
+    }
+
     /// Whether the database has recorded as passed all events that the trial has passed since the last call. A trial
     /// leaves any other event to a batch.
     pub(super) async fn may_trial_pass_events(

@@ -27,6 +27,7 @@ mod tried_writes;
 mod turn;
 pub(crate) mod watch;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use waltz_protocol::id::{CreationId, PartitionId, TransactionId};
@@ -37,7 +38,7 @@ use crate::backoff::Backoff;
 use crate::dialect::Dialect;
 use crate::error::Error;
 use crate::failure::{Failure, Severity};
-use crate::guard::Guard;
+use crate::guard::{Guard, TriedWrites};
 use crate::instance::Instance;
 use crate::operation::{Port, Reply, Rows, Step};
 use crate::options::Options;
@@ -80,6 +81,8 @@ pub(crate) struct Session<E> {
     unsent: Vec<Sql>,
     /// `Some` until a transaction that may use prepared statements has listed them.
     opening: Option<Opening>,
+    /// What the `apply` of the current batch has written and nobody has judged yet, each with its event.
+    unjudged_writes: BTreeSet<(String, TriedWrites)>,
     /// `Some` while the driver holds a connection; `Some(true)` if it has to be discarded.
     pub(crate) discard: Option<bool>,
 }
@@ -143,6 +146,7 @@ impl<E> Session<E> {
             connecting_since: None,
             unsent: Vec::new(),
             opening: None,
+            unjudged_writes: BTreeSet::new(),
             discard: None,
         }
     }

@@ -19,7 +19,7 @@ use waltz_protocol::id::{Mark, PartitionId};
 
 use crate::backend;
 use crate::dialect::Dialect;
-use crate::error::{Error, Stale};
+use crate::error::{DeclarationError, Error, Stale};
 use crate::failure::Severity;
 use crate::guard::Phase;
 use crate::operation::{Rows, Step};
@@ -301,6 +301,16 @@ impl<E> Session<E> {
         trial.decisions > 1 && !is_blamed && self.confirm(TrialRequest::RetryAlone).await
     }
 
+    async fn check_tried_writes(
+        &mut self,
+        trial: &Trial,
+    ) -> Result<Option<DeclarationError>, Spoiled<E>> {
+        match self.check_writes(self.guard.take_tried_writes()).await {
+            Ok(error) => Ok(error),
+            Err(setback) => Err(self.check_failed(trial, setback).await),
+        }
+    }
+
     async fn decide_all(&mut self, trial: &mut Trial) -> Result<(), Spoiled<E>> {
         if trial.missing > 0 && self.may_skip_between(trial.partition, trial.start, trial.end) {
             return Err(Spoiled::NeedsBatch);
@@ -315,6 +325,10 @@ impl<E> Session<E> {
             trial.decisions = 1;
             trial.is_unchecked = true;
             self.apply_records(trial, trial.missing).await?;
+            // Only a batch can tell which event has broken a rule.
+            if self.check_tried_writes(trial).await?.is_some() {
+                return Err(Spoiled::NeedsBatch);
+            }
             if !self.takes_another(trial).await? {
                 return self.finish(trial).await;
             }
@@ -335,10 +349,8 @@ impl<E> Session<E> {
                 return Err(Spoiled::RetriedAlone);
             }
             self.apply_records(trial, count).await?;
-            match self.check_tried_writes().await {
-                Ok(None) => {}
-                Ok(Some(error)) => return Err(Spoiled::Rejected(error.into())),
-                Err(setback) => return Err(self.check_failed(trial, setback).await),
+            if let Some(error) = self.check_tried_writes(trial).await? {
+                return Err(Spoiled::Rejected(error.into()));
             }
             trial.passes_unknown_event |= !self.may_trial_pass_events(trial.layout).await?;
             if trial.passes_unknown_event || !self.takes_another(trial).await? {

@@ -1,6 +1,9 @@
-//! Fails a tried decision whose `apply` writes rows that a rebuild would not reproduce.
+//! Finds an `apply` that writes rows which a rebuild would not reproduce.
 //!
-//! Only the records of a decision are checked, before their append. A transaction that is in the log is always applied.
+//! A tried decision then fails before its append. A transaction that is in the log is always applied: its writes are
+//! judged after the batch's commit, and the client's gate refuses further transactions with that event.
+
+use waltz_core_client::gate::ApplyFault;
 
 use super::{Session, Setback};
 use crate::dialect::Dialect;
@@ -8,16 +11,63 @@ use crate::error::DeclarationError;
 use crate::guard::{Insert, TriedWrites};
 use crate::owned::OwnedTables;
 use crate::rows::{Column, Constraints, Reading, Scope, Table};
+use crate::statement::Mode;
 
 /// Bounds the memory if the application generates its statements.
 const MOST_HARMLESS_INSERTS: usize = 4096;
 
 impl<E> Session<E> {
-    /// Judges the statements of the latest decision's `apply`.
-    pub(super) async fn check_tried_writes(
-        &mut self,
-    ) -> Result<Option<DeclarationError>, Setback<E>> {
+    /// Has the guard record the writes of a batch. No decision relies on the keys of a read model.
+    pub(super) fn record_batch(&mut self) {
+        self.unjudged_writes.clear();
+        if self.instance.events.as_ref().is_some_and(|events| !events.is_of_read_model()) {
+            self.guard.record_batch();
+        }
+    }
+
+    /// Keeps the writes of the application's latest call for [`Self::judge_batch`], if they belong to one event.
+    pub(super) fn note_writes(&mut self, event: Option<&str>) {
         let writes = self.guard.take_tried_writes();
+        if let Some(event) = event.filter(|_| writes.needs_check(&self.instance.owned)) {
+            let noted = (event.to_owned(), writes);
+            if !self.instance.known().judged_writes.contains(&noted) {
+                self.unjudged_writes.insert(noted);
+            }
+        }
+    }
+
+    /// Judges the writes of a committed batch. If the catalog can't be read, a later batch has the same writes.
+    pub(super) async fn judge_batch(&mut self) {
+        let noted = std::mem::take(&mut self.unjudged_writes);
+        if noted.is_empty() {
+            return;
+        }
+        let mut faults = Vec::new();
+        if self.begin(Mode::Autocommit).await.is_ok() {
+            for (event, writes) in noted {
+                let Ok(error) = self.check_writes(writes.clone()).await else { break };
+                faults.extend(
+                    error.map(|it| ApplyFault { event: event.clone(), reason: it.to_string() }),
+                );
+                let judged = &mut self.instance.known().judged_writes;
+                if judged.len() >= MOST_HARMLESS_INSERTS {
+                    judged.clear();
+                }
+                judged.insert((event, writes));
+            }
+        }
+        self.release().await;
+        for fault in faults {
+            self.warn(fault.to_string()).await;
+            self.instance.known().apply_faults.push(fault);
+        }
+    }
+
+    /// Judges the statements of one `apply`.
+    pub(super) async fn check_writes(
+        &mut self,
+        writes: TriedWrites,
+    ) -> Result<Option<DeclarationError>, Setback<E>> {
         if let Some(table) = self.undeclared_table(&writes).await? {
             return Ok(Some(DeclarationError::UndeclaredTable(table)));
         }

@@ -5,7 +5,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use sqlx::{AssertSqlSafe, Pool};
 use waltz_client::workers::{Job, JobError, Worker, WorkerOptions, WorkerStart};
-use waltz_client::{AppendRequest, CallbackError, Client, LockId, PartitionId, Query, Transaction};
+use waltz_client::{
+    AppendRequest, CallbackError, Client, Entity, LockId, PartitionId, Query, Transaction,
+};
 use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks};
 use waltz_test_node::TestNode;
 
@@ -14,6 +16,7 @@ use crate::support::TestDatabase;
 crate::on_every_database!(
     a_result_that_the_database_refuses_fails_only_its_own_attempt,
     a_tried_result_is_checked_from_the_mark_of_its_handler,
+    a_final_decision_can_change_an_entity,
 );
 
 const P: PartitionId = PartitionId(0);
@@ -23,7 +26,7 @@ struct Receipts;
 
 impl<DB: TestDatabase> SqlApply<DB> for Receipts {
     fn events(&self) -> Events {
-        Events::new(["charged"])
+        Events::new(["charged", "ordered:ignored", "expired:ignored"])
     }
 
     async fn apply(
@@ -123,4 +126,33 @@ async fn a_tried_result_is_checked_from_the_mark_of_its_handler<DB: TestDatabase
     let errors: Vec<_> = ended.into_iter().filter_map(Result::err).collect();
     assert!(matches!(errors[..], [JobError::Conflict(_)]), "{errors:?}");
     assert_eq!(service.close().await, [3]);
+}
+
+#[derive(Clone, Default)]
+struct Till(i64);
+
+impl Entity for Till {
+    const KIND: &str = "till";
+    type Change = i64;
+
+    fn apply(&mut self, cents: &i64) {
+        self.0 += cents;
+    }
+}
+
+async fn a_final_decision_can_change_an_entity<DB: TestDatabase>() {
+    let service = Service::<DB>::with_orders(1).await;
+    let (job, tills) = (service.job().await, service.client.entities::<Till>(1));
+    let within = tills.within(&job);
+    job.finish_with(move |mut builder| {
+        let within = within.clone();
+        async move {
+            within.decide("shop", |_| Ok::<_, &str>((vec![25], ()))).await?;
+            builder.event("charged").label("receipt", "1");
+            Ok(builder.commit(()))
+        }
+    });
+    assert_eq!(job.complete(None).await, Ok(()));
+    assert_eq!(tills.read("shop", |till| till.0).await, Ok(25));
+    assert_eq!(service.close().await, [1]);
 }

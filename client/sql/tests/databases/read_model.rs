@@ -148,7 +148,7 @@ impl<DB: TestDatabase> Service<DB> {
 }
 
 fn named(data: &'static str) -> AppendRequest {
-    AppendRequest::new(data).label("key.0", "7")
+    AppendRequest::new(data).label("key.0", "7").forwarded()
 }
 
 async fn a_repair_frees_the_read_model_and_a_rebuild_has_it_in_the_same_position<

@@ -31,7 +31,7 @@ struct Numbers {
 
 impl<DB: TestDatabase> SqlApply<DB> for Numbers {
     fn events(&self) -> Events {
-        Events::all()
+        Events::new(["*", "waltz-erased"])
     }
 
     async fn apply(

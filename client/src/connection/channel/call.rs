@@ -18,6 +18,7 @@ use crate::connection::channel::waiter::{End, Waiter};
 use crate::connection::dynamic::{AnyCallbacks, AnyContext, Boxed};
 use crate::values::context::SubmitOptions;
 use crate::values::error::{AppendError, FeedError, FetchError};
+use crate::values::gate::Gate;
 use crate::values::transaction::{Fetch, Fetching};
 
 /// A request from a `Client` handle to the driver.
@@ -76,6 +77,8 @@ pub(crate) struct Submitted {
     pub(crate) context: Box<dyn AnyContext>,
     pub(crate) waiter: Waiter,
     pub(crate) span: Span,
+    /// `None` for a context of the client itself.
+    pub(crate) gate: Option<Gate>,
 }
 
 /// A pending append's outcome channel and tracing span.
@@ -83,6 +86,8 @@ pub(crate) struct Appended {
     pub(crate) waiter: Waiter,
     /// `None` if tracing is disabled. Boxed to keep this struct small.
     pub(crate) span: Option<Box<Span>>,
+    /// Whether the application has made it, so that the metrics count it as a call.
+    pub(crate) is_counted: bool,
 }
 
 impl Appended {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tracing::{Instrument, Span};
 use waltz_core_client::{
-    self as client, CallId, CallLimits, ClientMachine, Conflict, Ending, Events, Failure,
+    self as client, CallId, CallLimits, ClientMachine, Conflict, Ending, Failure,
 };
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::time::Time;
@@ -22,6 +22,7 @@ use crate::connection::dynamic::{AnyContext, Ran, tell};
 use crate::connection::telemetry::Count;
 use crate::values::context::TransactionBuilder;
 use crate::values::error::{AppendError, CallbackError, OnceError, Outcome, SubmitError};
+use crate::values::gate::Gate;
 use crate::values::request_name::{Repeated, RequestName};
 use crate::values::stall::{DatabaseWentBack, StaleSnapshot, StaleUntilDeadline, is_caused_by};
 use crate::values::trial::{Overloaded, TrialError};
@@ -46,8 +47,8 @@ pub(crate) struct ContextSlot {
     pub(super) apply_deadline: Option<Time>,
     /// Whether it may have caused the log to refuse a trial.
     pub(super) is_tried_alone: bool,
-    /// The database's declaration, if the application has submitted the context.
-    pub(super) events: Option<Events>,
+    /// Set if the application has submitted the context.
+    gate: Option<Gate>,
     pub(super) waiter: Waiter,
 }
 
@@ -65,7 +66,7 @@ impl ContextSlot {
         apply_deadline: Option<Time>,
         submitted: Submitted,
     ) -> Self {
-        let Submitted { context, waiter, span } = submitted;
+        let Submitted { context, waiter, span, gate } = submitted;
         let context = Some(context);
         Self {
             partition,
@@ -80,7 +81,7 @@ impl ContextSlot {
             denial: None,
             apply_deadline,
             is_tried_alone: false,
-            events: None,
+            gate,
             waiter,
         }
     }
@@ -183,7 +184,7 @@ impl Driver {
         let timeout = slot.limits.timeout;
         let span = slot.span.clone();
         let is_alone = slot.is_tried_alone;
-        let events = slot.events.clone();
+        let gate = slot.gate.clone();
         if let Some(queue) = self.trial_queue(partition) {
             let ticket = Ticket {
                 call,
@@ -191,7 +192,7 @@ impl Driver {
                 submitted,
                 queued: self.timer.now(),
                 timeout,
-                events,
+                gate,
                 is_alone,
                 is_last: false,
                 setbacks: 0,
@@ -201,7 +202,7 @@ impl Driver {
         self.tally.add(Count::Executions, 1);
         let span = tracing::debug_span!(parent: &span, "waltz.execute", %at);
         let mut builder = TransactionBuilder::new(partition, at);
-        builder.events = events;
+        builder.gate = gate;
         builder.time_left = timeout.map(|timeout| (submitted + timeout).since(self.timer.now()));
         self.due.push(Due { call, context, builder, span, interrupt: self.interrupt.clone() });
     }
@@ -254,6 +255,7 @@ impl Driver {
             return self.go_on(call);
         }
         let partition = slot.partition;
+        let deadline = slot.limits.timeout.map(|timeout| slot.since + timeout);
         let (ran, is_current) = match ran {
             Ran::Current(ran) => (*ran, true),
             ran => (ran, false),
@@ -262,13 +264,21 @@ impl Driver {
             Ran::Current(_) => unreachable!("only one trial confirms an execution"),
             Ran::Named(names, ran) => {
                 let context = slot.context.take();
-                return self.look_up(partition, names, Executed { call, context, ran: *ran });
+                return self.look_up(
+                    (partition, deadline),
+                    names,
+                    Executed { call, context, ran: *ran },
+                );
             }
             Ran::Append { ref draft, .. }
                 if holds::are_missing(&self.shared, partition, draft, self.timer.now()) =>
             {
                 let context = slot.context.take();
-                return self.look_up(partition, Vec::new(), Executed { call, context, ran });
+                return self.look_up(
+                    (partition, deadline),
+                    Vec::new(),
+                    Executed { call, context, ran },
+                );
             }
             Ran::Append { draft, at, .. } => client::Executed::Append { draft, at },
             Ran::Ignored if is_current => client::Executed::Ignored,
@@ -307,12 +317,20 @@ impl Driver {
     }
 
     /// Searches the log for the request names of an execution and registers its holds, and then reports it again.
-    fn look_up(&self, partition: PartitionId, names: Vec<RequestName>, mut executed: Executed) {
+    fn look_up(
+        &self,
+        (partition, deadline): (PartitionId, Option<Time>),
+        names: Vec<RequestName>,
+        mut executed: Executed,
+    ) {
         let events = self.sender.clone().expect("the driver listens while a context has a slot");
         let client = self.handle();
         self.runtime.spawn(async move {
             let earlier = match client {
-                Some(client) => match client.earlier_attempt(partition, &names).await {
+                Some(client) => match client
+                    .repeat_until(deadline, || client.earlier_attempt(partition, &names))
+                    .await
+                {
                     Ok(None) => {
                         holds::register_for(&client, partition, &executed.ran).await.map(|()| None)
                     }

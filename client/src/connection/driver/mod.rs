@@ -56,7 +56,7 @@ use crate::connection::client::Client;
 use crate::connection::dynamic::{AnyCallbacks, AnyContext, AnyRuntime};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::shared::{Shared, SharedMachine};
-use crate::connection::telemetry::{Count, Tally, Telemetry};
+use crate::connection::telemetry::{CallKind, Count, Tally, Telemetry};
 use crate::connection::{database_hold, mark_checks};
 use crate::values::error::{AppendError, CallbackError, ClientEnd, FeedError, RefusedAppend};
 use crate::values::planted::ClientBug;
@@ -457,7 +457,7 @@ impl Driver {
     ) {
         if let Call::Append { partition, draft, at, limits, append } = call {
             let call = append.waiter.call();
-            self.tally.add(Count::Appends, 1);
+            self.tally.add(Count::Appends, append.is_counted.into());
             self.withhold_for_holds(machine, now, call, partition, &draft);
             self.slots.insert(call, Slot::Append { partition, since: now, append });
             let input = ClientInput::Append { call, partition, draft, at, patience: limits };
@@ -487,8 +487,7 @@ impl Driver {
                 let timeout = limits.timeout.filter(|_| options.timeout_covers_apply);
                 let deadline = timeout.map(|timeout| now + timeout);
                 self.apply_deadlines.extend(deadline.map(|deadline| (deadline, call)));
-                let mut slot = ContextSlot::new(partition, now, limits, deadline, submission);
-                slot.events = self.shared.events.get().filter(|_| !options.is_internal).cloned();
+                let slot = ContextSlot::new(partition, now, limits, deadline, submission);
                 let slot = Slot::Context(Box::new(slot));
                 (call, slot, ClientInput::Submit { call, partition, patience: limits })
             }
@@ -624,15 +623,16 @@ impl Driver {
     }
 
     fn take_committed(&mut self, owned: Vec<(TransactionId, CallId)>) -> Vec<Committed> {
-        self.tally.add(Count::Commits, owned.len());
         let mut committed = Vec::with_capacity(owned.len());
         for (id, call) in owned {
             match self.slots.remove(call) {
                 Some(Slot::Append { append, since, .. }) => {
+                    self.tally.add(Count::AppendCommits, append.is_counted.into());
                     self.searches.end(call);
                     committed.push(Committed::new(id, since, Owned::Append(append)));
                 }
                 Some(Slot::Context(slot)) => {
+                    self.tally.add(Count::SubmissionCommits, 1);
                     self.forget_apply_deadline(call, &slot);
                     committed.push(slot.into_committed(id));
                 }
@@ -645,7 +645,11 @@ impl Driver {
     }
 
     fn end(&mut self, call: CallId, ending: Ending) {
-        self.tally.ended(&ending);
+        let kind = match self.slots.get_mut(call) {
+            Some(Slot::Append { append, .. }) => append.is_counted.then_some(CallKind::Append),
+            _ => Some(CallKind::Submission),
+        };
+        self.tally.ended(kind, &ending);
         let unsearched = self.searches.end(call);
         let hold_error = self.hold_errors.remove(&call);
         match self.slots.remove(call) {

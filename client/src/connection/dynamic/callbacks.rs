@@ -3,6 +3,7 @@
 use std::any::TypeId;
 use std::pin::Pin;
 
+use waltz_core_client::gate::ApplyFault;
 use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{DatabaseFact, Events, FeedStart, Fingerprint, LogFork, StoredFact};
 use waltz_protocol::id::{CreationId, Mark, PartitionId, TransactionId};
@@ -10,6 +11,7 @@ use waltz_protocol::record::Run;
 
 use crate::values::callbacks::{ClientCallbacks, ImportStep, NoDatabase};
 use crate::values::error::{CallbackError, FeedError};
+use crate::values::gate::applying;
 use crate::values::transaction::{Loader, Transaction};
 use crate::values::trial::{Trial, TrialSettings};
 
@@ -112,6 +114,10 @@ pub(crate) trait AnyCallbacks: Send + Sync {
         0
     }
 
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        Vec::new()
+    }
+
     fn trials(&self) -> Option<TrialSettings> {
         None
     }
@@ -150,7 +156,7 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         if !self.is_append_only() {
             fed.runs.iter().for_each(|run| Transaction::of_run(run, fed.loader, batch));
         }
-        Box::pin(ClientCallbacks::apply_batch(self, batch))
+        Box::pin(applying(ClientCallbacks::events(self), ClientCallbacks::apply_batch(self, batch)))
     }
 
     fn stored_mark(
@@ -239,12 +245,16 @@ impl<C: ClientCallbacks> AnyCallbacks for C {
         ClientCallbacks::take_skipped_hook_count(self)
     }
 
+    fn take_apply_faults(&self) -> Vec<ApplyFault> {
+        ClientCallbacks::take_apply_faults(self)
+    }
+
     fn trials(&self) -> Option<TrialSettings> {
         ClientCallbacks::trials(self)
     }
 
     fn run_trial(&self, trial: Trial) -> Boxed<'_, Done> {
-        Box::pin(ClientCallbacks::run_trial(self, trial))
+        Box::pin(applying(ClientCallbacks::events(self), ClientCallbacks::run_trial(self, trial)))
     }
 
     fn on_fork(&self, partition: PartitionId, fork: &LogFork) {

@@ -188,9 +188,12 @@ impl<S: EntitySet, T: Send + 'static, R: Send + 'static> EntityDecision<S, T, R>
         }
         let timeout = listed.iter().filter_map(|entity| entity.timeout).min();
         let targets = Vec::from_iter(listed.iter().map(|entity| entity.target));
-        if let Some(earlier) =
-            Engine::decide(&targets, decider.clone(), CallOptions { request, staging, timeout })
-                .await?
+        if let Some(earlier) = Engine::decide(
+            &targets,
+            decider.clone(),
+            CallOptions { request, staging, timeout, trace: Vec::new() },
+        )
+        .await?
         {
             return Ok(Err(earlier));
         }

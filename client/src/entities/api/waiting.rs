@@ -30,7 +30,7 @@ impl<E: Entity> Entities<E> {
         T: Send + 'static,
     {
         let looker = Arc::new(Looker { latest: Mutex::new((look, Ok(None))), state: PhantomData });
-        self.target(key).wait_until(looker.clone(), timeout).await?;
+        self.target(key).wait_until(looker.clone(), timeout, self.staging.clone()).await?;
         let (_, seen) = &mut *looker.latest.lock().unwrap_or_else(PoisonError::into_inner);
         let seen = std::mem::replace(seen, Ok(None)).map_err(EntityError::Panicked)?;
         Ok(seen.expect("a condition that no longer waits has a value"))

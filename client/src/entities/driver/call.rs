@@ -1,6 +1,7 @@
 //! `Call`, what the driver keeps of a decision while the machine knows only its number.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use waltz_entities::{Entity, Name};
 
@@ -8,6 +9,7 @@ use crate::entities::model::Decision;
 use crate::entities::staging::Staging;
 use crate::entities::store::Store;
 use crate::entities::subject::Member;
+use crate::values::gate::Gate;
 
 /// `members`, `entities` and `stores` have the same order.
 pub(in crate::entities) struct Call {
@@ -20,4 +22,8 @@ pub(in crate::entities) struct Call {
     pub(in crate::entities) request_text: Option<String>,
     /// Takes the decision's transactions instead of the log, if a job has made it.
     pub(in crate::entities) staging: Option<Arc<Staging>>,
+    pub(in crate::entities) trace: Vec<(String, String)>,
+    pub(in crate::entities) gate: Gate,
+    /// Whether the decision's latest run has had transactions.
+    pub(in crate::entities) writes: Arc<AtomicBool>,
 }

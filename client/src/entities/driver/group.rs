@@ -28,6 +28,8 @@ const CHANGE_BYTES: usize = 8;
 const RECORD_BYTES: usize = 160;
 /// More than a lock takes with its digest and its label, besides the label's text.
 const LOCK_BYTES: usize = 64;
+/// What the alias of an entity's lock takes with its digest. Only a key that begins like a number can have one.
+const ALIAS_BYTES: usize = 32;
 
 /// What one run of a decision wants to append.
 pub(super) struct Decided {
@@ -37,6 +39,8 @@ pub(super) struct Decided {
     pub(super) names: Vec<Name>,
     pub(super) request_text: Option<String>,
     pub(super) answer: Option<String>,
+    /// The labels that carry the caller's trace.
+    pub(super) trace: Vec<(String, String)>,
 }
 
 impl Decided {
@@ -55,6 +59,7 @@ impl Decided {
         self.attachments.is_none()
             && self.names.is_empty()
             && self.answer.is_none()
+            && self.trace.is_empty()
             && self.subject.members.iter().all(|member| *member.kind == *kind)
     }
 }
@@ -67,10 +72,11 @@ struct Part {
 }
 
 /// An entity whose lock a transaction of the group writes.
-pub(in crate::entities) struct Written {
-    pub(in crate::entities) entity: usize,
+pub(super) struct Written {
+    pub(super) entity: usize,
+    pub(super) has_changes: bool,
     /// The position of that transaction in the group.
-    pub(in crate::entities) position: u64,
+    pub(super) position: u64,
     /// The size of its changes, of all entities.
     pub(super) bytes: usize,
 }
@@ -100,10 +106,14 @@ impl Group {
         let members = &decided.subject.members;
         let kinds = BTreeSet::from_iter(members.iter().map(|member| &*member.kind));
         let attached = decided.attachments.iter().flat_map(|it| it.draft().members());
+        let trace = decided.trace.iter().map(|(name, text)| LOCK_BYTES + name.len() + text.len());
+        let record = RECORD_BYTES + trace.sum::<usize>();
+        let is_number = |key: &str| key.starts_with(|it: char| it == '-' || it.is_ascii_digit());
         changes
-            + kinds.iter().map(|kind| RECORD_BYTES + kind.len()).sum::<usize>()
+            + kinds.iter().map(|kind| record + kind.len()).sum::<usize>()
             + members.iter().map(|member| LOCK_BYTES + member.key.len()).sum::<usize>()
-            + attached.map(|draft| RECORD_BYTES + encoded_bytes(draft)).sum::<usize>()
+            + members.iter().filter(|member| is_number(&member.key)).count() * ALIAS_BYTES
+            + attached.map(|draft| record + encoded_bytes(draft)).sum::<usize>()
             + decided.names.len() * 2 * LOCK_BYTES
             + decided.request_text.as_ref().map_or(0, |text| LOCK_BYTES + text.len())
             + decided.answer.as_ref().map_or(0, |answer| LOCK_BYTES + answer.len())
@@ -156,7 +166,8 @@ impl Part {
     /// Takes the position of its first transaction in the group.
     fn into_request(self, start: u64, written: &mut Vec<Written>) -> AppendRequest {
         let condition = self.decided.condition();
-        let Decided { subject, changes, attachments, names, request_text, answer } = self.decided;
+        let Decided { subject, changes, attachments, names, request_text, answer, trace } =
+            self.decided;
         let kinds = subject.by_kind();
         // For each member, the index of its kind, and the header of its changes.
         let mut places = vec![(0, 0); subject.members.len()];
@@ -164,7 +175,9 @@ impl Part {
             (0..).zip(members).for_each(|(header, member)| places[*member] = (kind, header));
         }
         let mut batches = vec![(Batch::new(), 0); kinds.len()];
+        let mut is_changed = vec![false; places.len()];
         for (member, data) in &changes {
+            is_changed[*member] = true;
             let (kind, header) = places[*member];
             batches[kind].0.push(header, data);
             batches[kind].1 += CHANGE_BYTES + data.len();
@@ -181,6 +194,7 @@ impl Part {
             let position = start + drafts.len() as u64;
             written.extend(members.iter().map(|it| Written {
                 entity: self.entities[*it],
+                has_changes: is_changed[*it],
                 position,
                 bytes,
             }));
@@ -195,8 +209,13 @@ impl Part {
             });
         }
         drafts.extend(attached.into_iter().flatten());
-        let requests =
-            drafts.into_iter().map(|draft| AppendRequest { draft, ..AppendRequest::default() });
+        let requests = drafts.into_iter().map(|draft| {
+            // A transaction keeps a trace that the application has given it.
+            let has_own = trace.iter().any(|(name, _)| draft.labels.get(name).is_some());
+            let request = AppendRequest { draft, ..AppendRequest::default() };
+            let labels = trace.iter().filter(|_| !has_own);
+            labels.fold(request, |request, (name, text)| request.label(name, text))
+        });
         let mut request =
             requests.reduce(AppendRequest::followed_by).expect("a part has a transaction");
         // The condition may have been on the first transaction, which is left out if it has nothing else.
@@ -205,21 +224,6 @@ impl Part {
         }
         request::naming(request, &names, request_text, answer)
     }
-}
-
-/// Returns the transactions of a single decision that has only changes, at least one, and maybe a name.
-pub(in crate::entities) fn lone_decision(
-    subject: Subject,
-    changes: Vec<Change>,
-    name: Option<Name>,
-    request_text: Option<String>,
-) -> (AppendRequest, Vec<Written>) {
-    let entities = Vec::from_iter(0..subject.members.len());
-    let names = Vec::from_iter(name);
-    let decided =
-        Decided { subject, changes, attachments: None, names, request_text, answer: None };
-    let mut written = Vec::new();
-    (Part { decided, entities }.into_request(0, &mut written), written)
 }
 
 /// The size of one transaction, without those that precede it in its group.

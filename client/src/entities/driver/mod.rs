@@ -14,10 +14,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(super) use call::Call;
 use futures_util::future::join_all;
-pub(super) use group::lone_decision;
 use tokio::sync::oneshot;
 use waltz_entities::{
-    Answer, CallId, Config, Effect, EntityMachine, Input, Outcome, RoundId, Searched, Task,
+    ANY_REMOTE_CALLER, Answer, CallId, Config, Effect, EntityMachine, Input, Outcome, RoundId,
+    Searched, Task,
 };
 use waltz_protocol::codec::by_number::ByNumber;
 use waltz_protocol::id::PartitionId;
@@ -39,9 +39,9 @@ use crate::values::error::OnceError;
 /// How many names one request to a server can search for.
 const NAMES_PER_REQUEST: usize = 64;
 
-/// The drivers of one client.
+/// The drivers of one client, by partition and by whether their entities have code.
 #[derive(Default)]
-struct Drivers(Mutex<BTreeMap<PartitionId, Arc<Driver>>>);
+struct Drivers(Mutex<BTreeMap<(PartitionId, bool), Arc<Driver>>>);
 
 pub(super) struct Driver {
     partition: PartitionId,
@@ -92,7 +92,7 @@ impl Driver {
             let max_calls = kind.owner.shared.permits.most_calls();
             let state = State {
                 machine: EntityMachine::new(Config {
-                    client: kind.client.id(),
+                    client: if kind.has_code { kind.client.id() } else { ANY_REMOTE_CALLER },
                     max_calls,
                     planted: kind.planted,
                 }),
@@ -106,7 +106,7 @@ impl Driver {
             };
             Arc::new(Self { partition, clock: kind.client.clock.clone(), state: Mutex::new(state) })
         };
-        drivers.entry(partition).or_insert_with(new).clone()
+        drivers.entry((partition, kind.has_code)).or_insert_with(new).clone()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -227,6 +227,9 @@ impl State {
         match &task {
             Task::Decide { call: id, .. } | Task::Apply { call: id, .. } | Task::Stage(id) => {
                 call = Some(self.calls[id].call.clone());
+            }
+            Task::Append(append) => {
+                call = self.calls.get(&append.writers[0]).map(|it| it.call.clone())
             }
             Task::Load { entities, .. } => {
                 stores.extend(

@@ -2,10 +2,12 @@
 //! [`Task`] says what each task has to do.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use waltz_core_client::gate::Entrance;
 use waltz_entities::{Append, Entity, Name, Outcome, Proposal, Task};
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::query::Query;
@@ -23,10 +25,11 @@ use crate::entities::model::{self, Decision, State, check_json};
 use crate::entities::placement::Access;
 use crate::entities::registration::is_busy;
 use crate::entities::store::Store;
-use crate::entities::subject::Subject;
+use crate::entities::subject::{Subject, Version};
 use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::AppendRequest;
 use crate::values::error::{AppendError, RefusedAppend};
+use crate::values::gate::Facts;
 use crate::values::planted::ClientBug;
 
 type Ended = Outcome<EntityError>;
@@ -34,7 +37,7 @@ type Ended = Outcome<EntityError>;
 /// A task, with what its numbers stand for.
 pub(super) struct Order {
     pub(super) task: Task,
-    /// The call that the task names.
+    /// The call that the task names, or the first writer of an append.
     pub(super) call: Option<Arc<Call>>,
     /// For a load, the store of each entity that still has a call.
     pub(super) stores: Vec<Option<Arc<Store>>>,
@@ -48,6 +51,8 @@ pub(super) struct Workspace {
     group: Group,
     /// The condition of the last one of those, for its job.
     condition: Option<Query>,
+    /// The request names and the stored answer of the decision that has run last, if it belongs to a job.
+    request: (Vec<Name>, Option<String>),
 }
 
 impl Workspace {
@@ -57,6 +62,7 @@ impl Workspace {
             decided: None,
             group: Group::default(),
             condition: None,
+            request: Default::default(),
         }
     }
 
@@ -66,7 +72,8 @@ impl Workspace {
 
     pub(super) async fn perform(&mut self, Order { task, call, stores }: Order) -> Ended {
         // Here and in loading, the rare steps are boxed, so that they don't enlarge the future of every round.
-        let call = || call.as_deref().expect("the task names a call");
+        let named = call.as_deref();
+        let call = || named.expect("the task names a call");
         let ended = match task {
             Task::FindEnd => Box::pin(self.held.find_end()).await.map(Outcome::End),
             Task::Load { entities, needed } => self
@@ -81,14 +88,21 @@ impl Workspace {
             Task::Decide { is_first, .. } => self.decide(call(), is_first).await,
             Task::Apply { is_careful, .. } => self.apply(call(), is_careful).await,
             Task::Prepare { tries_copies } => self.prepare(tries_copies).await,
-            Task::Append(append) => self.append(append).await,
+            Task::Append(append) => self.append(append, named).await,
             Task::Stage(_) => Box::pin(self.stage(call())).await,
         };
         ended.unwrap_or_else(Outcome::Failed)
     }
 
     fn subject(&self, call: &Call) -> Subject {
-        Subject { partition: self.held.partition, at: self.held.at, members: call.members.clone() }
+        let HeldEntities { client, partition, at, all, .. } = &self.held;
+        let version = |entity| {
+            let cursor = &all[self.held.index_of(entity)].known.cursor;
+            Version { mark: cursor.version, is_own: cursor.author == Some(client.id()) }
+        };
+        let without_code = call.entities.iter().filter(|_| !call.stores[0].kind.has_code);
+        let versions = without_code.map(version).collect();
+        Subject { partition: *partition, at: *at, members: call.members.clone(), versions }
     }
 
     fn discard_changes(&mut self) {
@@ -98,9 +112,9 @@ impl Workspace {
     }
 
     async fn claim(&self, entities: &[Entity], lease: Duration) -> Result<Ended, EntityError> {
-        let locks =
-            entities.iter().map(|entity| self.held.all[self.held.index_of(entity)].known.lock);
-        let claim = format::claiming(locks, lease);
+        let held = |entity| &self.held.all[self.held.index_of(entity)];
+        let locks = entities.iter().map(|entity| held(entity).known.lock);
+        let claim = format::claiming(locks, lease, !held(&entities[0]).store.kind.has_code);
         Ok(Outcome::Claimed(self.held.client.append(self.held.partition, claim).await?))
     }
 
@@ -118,7 +132,7 @@ impl Workspace {
                 call.stores[0].kind.model.copy(states[0]).await.map(|_| model::Proposal::default())
             }
         };
-        let model::Proposal { changes, mut builder, answer, .. } = match ran {
+        let model::Proposal { changes, mut builder, answer, lost_after, .. } = match ran {
             Ok(proposal) => proposal,
             Err(error) => return self.on_failed_copy(call, error).await,
         };
@@ -126,19 +140,34 @@ impl Workspace {
             !is_first && call.stores[0].kind.planted.has(ClientBug::EntityDropsAttachments)
         });
         let inner_names = builder.iter_mut().flat_map(|builder| std::mem::take(&mut builder.names));
-        let inner_names = inner_names.map(|name| Name { lock: name.lock, fingerprint: None });
+        let inner_names =
+            inner_names.map(|name| Name { lock: name.lock, fingerprint: None, is_strict: false });
         let names = Vec::from_iter(call.request.iter().cloned().chain(inner_names));
         let attachments = changes
             .iter()
             .try_for_each(|(_, data)| check_json(data))
             .and_then(|()| answer.iter().try_for_each(|text| check_answer(text)))
-            .and_then(|()| builder.map_or(Ok(None), |builder| Attachments::of(builder, &subject)));
+            .and_then(|()| builder.map_or(Ok(None), |builder| Attachments::of(builder, &subject)))
+            .and_then(|attachments| {
+                let writes = !changes.is_empty()
+                    || attachments.as_ref().is_some_and(Attachments::has_transactions);
+                call.writes.store(writes, Ordering::Relaxed);
+                match writes {
+                    true => pass_gate(call, &subject, attachments.as_ref(), !names.is_empty())
+                        .map(|()| attachments),
+                    false => Ok(attachments),
+                }
+            });
+        if call.staging.is_some() {
+            self.request = (names.clone(), answer.clone());
+        }
         let mut proposal = Proposal {
             bytes: 0,
             names: names.clone(),
             is_conditional: false,
             changed_locks: Vec::new(),
             refusal: None,
+            lost_after,
         };
         match attachments {
             Ok(attachments) => {
@@ -146,9 +175,9 @@ impl Workspace {
                     proposal.is_conditional = attachments.is_conditional();
                     proposal.changed_locks = attachments.changed_locks();
                 }
-                let request_text = call.request_text.clone();
+                let (request_text, trace) = (call.request_text.clone(), call.trace.clone());
                 let decided =
-                    Decided { subject, changes, attachments, names, request_text, answer };
+                    Decided { subject, changes, attachments, names, request_text, answer, trace };
                 let decided = self.decided.insert(decided);
                 proposal.bytes = self.group.growth(decided);
             }
@@ -264,6 +293,7 @@ impl Workspace {
     async fn append(
         &mut self,
         Append { entities, unused_names, deadline, .. }: Append,
+        first_writer: Option<&Call>,
     ) -> Result<Ended, EntityError> {
         let HeldEntities { client, partition, at, .. } = &self.held;
         let (request, written) = std::mem::take(&mut self.group).into_request();
@@ -279,7 +309,8 @@ impl Workspace {
             .fold(request, AppendRequest::read_lock)
             .at(*at)
             .retries(u32::MAX)
-            .accepting_inexact();
+            .accepting_inexact()
+            .forwarded();
         let time_left = deadline.map(|deadline| deadline.since(client.clock.now()));
         let request = time_left.into_iter().fold(request, AppendRequest::timeout);
         let preceding = request.draft.labels.preceding.len() as u64;
@@ -293,12 +324,18 @@ impl Workspace {
                 TransactionId(first + one.position),
                 own,
                 one.bytes,
+                one.has_changes,
             );
         }
         for held in &mut self.held.all {
             if let Some(state) = held.uncommitted.take() {
                 held.known.state = Some(state);
             }
+        }
+        if let Some(call @ Call { decision: Some(decision), .. }) = first_writer
+            && !call.stores[0].kind.has_code
+        {
+            decision.on_commit(&self.subject(call));
         }
         self.save().await;
         Ok(Outcome::Done)
@@ -320,8 +357,10 @@ impl Workspace {
         }
         let staging = call.staging.as_ref().expect("only a job's decision is staged");
         staging.advance(&self.held.client, self.held.at).await;
-        staging.add(&self.subject(call), request, changed.into_iter(), self.condition.take())?;
-        Ok(Outcome::Done)
+        let (unless, named) = (self.condition.take(), std::mem::take(&mut self.request));
+        let earlier =
+            staging.add(&self.subject(call), request, changed.into_iter(), unless, named)?;
+        Ok(earlier.map_or(Outcome::Done, |(name, earlier)| Outcome::Repeated(name, earlier)))
     }
 
     /// Appends the snapshots that are due.
@@ -330,6 +369,23 @@ impl Workspace {
             known.save(&store.kind, store.snapshots.as_deref()).await;
         }
     }
+}
+
+/// Checks a decision that has transactions. The transaction of the first entity's type stands for all changes.
+fn pass_gate(
+    call: &Call,
+    subject: &Subject,
+    attachments: Option<&Attachments>,
+    is_named: bool,
+) -> Result<(), EntityError> {
+    let entrance = if call.staging.is_some() { Entrance::WithinJob } else { Entrance::Entities };
+    let facts = Facts { is_named, ..Facts::default() };
+    let checked = match attachments {
+        Some(attachments) => call.gate.check(entrance, attachments.draft(), facts),
+        None if call.gate.is_open() => Ok(()),
+        None => call.gate.check(entrance, &subject.blank(), facts),
+    };
+    Ok(checked.map_err(AppendError::from)?)
 }
 
 fn check_answer(text: &str) -> Result<(), EntityError> {
@@ -362,7 +418,7 @@ fn outcome_of(error: AppendError) -> Ended {
         AppendError::Conflict { id, lock, .. } => {
             return Outcome::Conflict { id: *id, lock: *lock };
         }
-        busy if is_busy(busy) => return Outcome::Busy,
+        busy if is_busy(busy) => return Outcome::Busy(error.into()),
         AppendError::Refused(
             RefusedAppend::Record(RecordError::TooLong { limit, .. })
             | RefusedAppend::Server(AppendRefusal::OverLimit(

@@ -16,8 +16,6 @@ use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
 
 use super::decisions::Context;
-use super::head::{Head, blocking};
-use super::walk::Walk;
 use super::{
     CONCURRENT_SEARCHES, DEFAULT_PAGE, EntityId, InspectError, Inspector, MAX_PAGE, MOST_EXAMINED,
     NOT_A_CURSOR, check_limit, cursor_parts,
@@ -25,6 +23,8 @@ use super::{
 use crate::connection::client::Client;
 use crate::entities::cursor::Cursor;
 use crate::entities::format::{self, Entry, Name, Rule};
+use crate::entities::head::{Head, blocking};
+use crate::entities::walk::Walk;
 use crate::values::error::FeedError;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;

@@ -8,10 +8,10 @@ use waltz_protocol::search::Order;
 
 use super::EntityId;
 use super::contents::named_entities;
-use super::walk::Walk;
 use crate::connection::client::Client;
 use crate::entities::format::Name;
 use crate::entities::request;
+use crate::entities::walk::Walk;
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
 

@@ -13,12 +13,12 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
 
-use super::walk::Walk;
 use super::{
     CONCURRENT_SEARCHES, DEFAULT_PAGE, InspectError, Inspector, MAX_PAGE, MOST_EXAMINED,
     NOT_A_CURSOR, check_limit, cursor_parts,
 };
 use crate::entities::format::{self, Entry, Name};
+use crate::entities::walk::Walk;
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
 

@@ -7,18 +7,14 @@
 //! |---|---|
 //! | `writing.rs` | appends on condition of versions, and repairs |
 //! | `changes.rs`, `keys.rs` | the pages of an entity's changes, and of a kind's keys |
-//! | `head.rs` | an entity's version, and its open claims |
 //! | `decisions.rs` | what else belongs to the decision of a change |
 //! | `contents.rs` | the records of any transaction, with their owners |
-//! | `walk.rs` | a search that returns one transaction at a time |
 
 mod changes;
 mod contents;
 mod decisions;
 mod error;
-mod head;
 mod keys;
-mod walk;
 mod writing;
 
 use std::collections::BTreeMap;
@@ -27,19 +23,19 @@ use std::fmt;
 pub use changes::{ChangeCursor, ChangeEntry, ChangePage, PageOptions, Repair};
 pub use contents::{Contents, OwnedRecord, Owner};
 pub use error::InspectError;
-use head::Head;
 pub use keys::{KeyCursor, KeyOptions, KeyPage};
 use serde::Serialize;
-use walk::Walk;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
 pub use writing::{Appended, Write};
 
 use super::format::{self, Name};
+use super::head::Head;
 pub use super::layout::RecordedLayout;
 use super::layout::{recorded_kinds, recorded_layout};
 use super::placement::find_partition;
+use super::walk::Walk;
 use crate::connection::client::Client;
 use crate::values::error::FeedError;
 

@@ -1,42 +1,32 @@
-//! Appends changes and repairs on condition of versions.
-//!
-//! An attempt compares the versions at one mark, and appends with that mark and the locks of all its entities. So the server
-//! refuses it if anything has touched an entity since. That may have been a claim or a decision that has only read the
-//! entity, so the next attempt compares the versions again.
+//! Appends changes and repairs on condition of versions. An append is a decision of `codeless.rs`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use waltz_entities::{BACKOFF, GIVE_UP_AFTER, Name, Retries};
+use waltz_entities::GIVE_UP_AFTER;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
-use waltz_protocol::locks::LockId;
 use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
 use waltz_protocol::time::Time;
 
 use super::changes::Resolver;
-use super::head::Head;
-use super::walk::Walk;
 use super::{CONCURRENT_SEARCHES, EntityId, InspectError, Inspector, MAX_PAGE};
 use crate::connection::client::Client;
-use crate::entities::driver::lone_decision;
+use crate::entities::codeless::{self, IfUnchanged};
+use crate::entities::engine::{CallOptions, call_in};
 use crate::entities::error::EntityError;
-use crate::entities::format;
+use crate::entities::head::Head;
 use crate::entities::layout::recorded_layout;
 use crate::entities::model::{check_json, unwritable};
 use crate::entities::placement::find_partition;
-use crate::entities::registration::{UPGRADE_INTERVAL, is_busy, register_without_code};
-use crate::entities::request::{self, Request};
-use crate::entities::subject::{Member, Subject};
-use crate::values::context::AppendRequest;
-use crate::values::error::{AppendError, OnceError};
-use crate::values::planted::ClientBug;
-
-/// How often a call that waits for a claim reads the entities again.
-const POLL: Duration = Duration::from_millis(10);
+use crate::entities::registration::{UPGRADE_INTERVAL, register_without_code};
+use crate::entities::request::Request;
+use crate::entities::store::Store;
+use crate::entities::walk::Walk;
+use crate::values::error::AppendError;
 
 /// One entity's part in [`Inspector::append`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,40 +50,10 @@ pub struct Appended {
     pub is_repeated: bool,
 }
 
-/// What the inspectors of one client share.
+/// The kinds that the inspectors of one client have registered in each partition. Each has the time at which to try again to
+/// have changes declared, unless they are.
 #[derive(Default)]
-struct Writers(Mutex<State>);
-
-#[derive(Default)]
-struct State {
-    retries: BTreeMap<PartitionId, Retries>,
-    /// Each with the time at which to try again to have changes declared, unless they are.
-    registered: BTreeMap<(PartitionId, String), Option<Time>>,
-}
-
-impl Writers {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// One call of [`Inspector::append`].
-struct Appending<'a> {
-    client: &'a Client,
-    writers: Arc<Writers>,
-    partition: PartitionId,
-    writes: &'a [Write],
-    members: Arc<[Member]>,
-    name: Option<Name>,
-    request_text: Option<String>,
-}
-
-/// The outcome of the reads before an append.
-enum Ready {
-    Repeated(Vec<Mark>),
-    /// The entities have their versions at this mark, and it is this client's turn.
-    At(Mark),
-}
+struct Registered(Mutex<BTreeMap<(PartitionId, String), Option<Time>>>);
 
 impl Inspector {
     /// Appends changes to entities of one partition atomically, if each entity has the given version. The log gets the same
@@ -103,7 +63,7 @@ impl Inspector {
     /// [repair](Self::repair).
     ///
     /// The call waits for the claims of other clients. If a caller reads again and loses three times in a row, the call
-    /// claims the entities and waits for its turn before it fails, so that an immediate retry succeeds.
+    /// claims the entities and waits for its turn before it fails, so that an immediate retry succeeds, through any client.
     ///
     /// # Errors
     /// [`InspectError::Stale`] if an entity has another version, unless the request name is already in the log. Otherwise
@@ -117,38 +77,101 @@ impl Inspector {
         check_writes(writes)?;
         let client = &self.client;
         let deadline = timeout.map(|timeout| client.clock.now() + timeout);
-        let request_text = request.as_ref().and_then(Request::text);
-        let name = request.map(Request::into_name).transpose()?;
-        let partition = until(client, deadline, PartitionId(0), self.partition_of(writes)).await?;
-        let member = |Write { entity, .. }: &Write| Member {
-            kind: entity.kind.as_str().into(),
-            key: entity.key.as_str().into(),
-            lock: entity.name().exact_lock(),
-        };
-        let members = writes.iter().map(member).collect();
-        let writers = client.shared.extensions.get::<Writers>();
-        Appending { client, writers, partition, writes, members, name, request_text }
-            .run(deadline)
-            .await
+        let (partition, stores) = until(client, deadline, self.prepare(writes)).await?;
+        let entities =
+            writes.iter().map(|Write { entity, .. }| (stores[&*entity.kind].clone(), &*entity.key));
+        let expected = writes.iter().map(|write| (write.version, write.changes.clone()));
+        let decision = Arc::new(IfUnchanged::new(client, expected.collect()));
+        let timeout = deadline.map(|deadline| deadline.since(client.clock.now()));
+        let options = CallOptions { request, timeout, ..CallOptions::default() };
+        let entities = Vec::from_iter(entities);
+        match (
+            call_in(partition, entities, Some(decision.clone()), options).await,
+            decision.result(),
+        ) {
+            (Ok(None), (versions, None)) => {
+                Ok(Appended { partition, versions, is_repeated: false })
+            }
+            (Ok(None), (versions, Some(index))) => {
+                let Write { entity, version: expected, .. } = writes[index].clone();
+                Err(InspectError::Stale { entity, expected, current: versions[index] })
+            }
+            (Ok(Some(earlier)), _) => {
+                let heads =
+                    until(client, deadline, self.heads(partition, writes, earlier.id)).await?;
+                let versions = heads.iter().map(|head| head.version).collect();
+                Ok(Appended { partition, versions, is_repeated: true })
+            }
+            // The error does not say which entity is blocked.
+            (Err(error @ EntityError::Unreadable { id, .. }), _) => {
+                let heads = until(client, deadline, self.heads(partition, writes, id)).await?;
+                let blocked = writes.iter().zip(heads).find_map(|(write, head)| {
+                    let (id, reason) = head.obstacle?;
+                    Some(InspectError::Blocked { entity: write.entity.clone(), id, reason })
+                });
+                Err(blocked.unwrap_or(error.into()))
+            }
+            (Err(error), _) => Err(error.into()),
+        }
     }
 
-    async fn partition_of(&self, writes: &[Write]) -> Result<PartitionId, InspectError> {
+    /// Finds the entities' partition and the store of each kind, and registers the kinds that get changes.
+    async fn prepare<'a>(
+        &self,
+        writes: &'a [Write],
+    ) -> Result<(PartitionId, BTreeMap<&'a str, Arc<Store>>), InspectError> {
+        let client = &self.client;
         let mut layouts = BTreeMap::new();
         let mut common = None;
         for Write { entity, .. } in writes {
-            let EntityId { kind, key } = entity;
+            let (kind, key) = (entity.kind.as_str(), &entity.key);
             if !layouts.contains_key(kind) {
-                let layout = recorded_layout(&self.client, kind).await?;
-                layouts
-                    .insert(kind, layout.ok_or_else(|| InspectError::UnknownKind(kind.clone()))?);
+                let layout = recorded_layout(client, kind).await?;
+                layouts.insert(kind, layout.ok_or_else(|| InspectError::UnknownKind(kind.into()))?);
             }
-            let found = find_partition(&self.client, kind, key, &layouts[kind]).await?;
+            let found = find_partition(client, kind, key, &layouts[kind]).await?;
             let partition = found.ok_or_else(|| InspectError::Unplaced(entity.clone()))?;
             if *common.get_or_insert(partition) != partition {
                 return Err(EntityError::Apart(writes[0].entity.key.clone(), key.clone()).into());
             }
         }
-        Ok(common.expect("an append has an entity"))
+        let partition = common.expect("an append has an entity");
+        let changed = writes.iter().filter(|write| !write.changes.is_empty());
+        for kind in BTreeSet::from_iter(changed.map(|write| &write.entity.kind)) {
+            self.register(partition, kind).await?;
+        }
+        let stores =
+            layouts.iter().map(|(kind, it)| (*kind, codeless::store(client, kind, it.partitions)));
+        Ok((partition, stores.collect()))
+    }
+
+    /// Registers the retention hold, and has changes declared, as the first decision of an instance does.
+    async fn register(&self, partition: PartitionId, kind: &str) -> Result<(), EntityError> {
+        let registered = self.client.shared.extensions.get::<Registered>();
+        let places = || registered.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (place, now) = ((partition, kind.to_owned()), self.client.clock.now());
+        let retry = places().get(&place).copied();
+        if retry.is_none_or(|retry| retry.is_some_and(|time| time <= now)) {
+            let is_declared = register_without_code(&self.client, kind, partition).await?;
+            places().insert(place, (!is_declared).then(|| now + UPGRADE_INTERVAL));
+        }
+        Ok(())
+    }
+
+    /// Reads the end of each entity's history, up to a transaction.
+    async fn heads(
+        &self,
+        partition: PartitionId,
+        writes: &[Write],
+        upto: TransactionId,
+    ) -> Result<Vec<Head>, InspectError> {
+        let mut heads = Vec::with_capacity(writes.len());
+        for some in writes.chunks(CONCURRENT_SEARCHES) {
+            let names = some.iter().map(|write| write.entity.name());
+            let reads = names.map(|name| Head::read(&self.client, partition, name, upto.mark()));
+            heads.extend(try_join_all(Vec::from_iter(reads)).await?);
+        }
+        Ok(heads)
     }
 
     /// Replaces an entity's changes in transaction `id` with others, or with none. With a `version`, the entity must have
@@ -217,180 +240,6 @@ impl Inspector {
     }
 }
 
-impl Appending<'_> {
-    async fn run(&self, deadline: Option<Time>) -> Result<Appended, InspectError> {
-        let Self { client, partition, .. } = *self;
-        let began = client.clock.now();
-        let mut lost_at = None;
-        loop {
-            let attempted_at = client.clock.now();
-            let at = match until(client, deadline, partition, self.prepare(lost_at)).await? {
-                Ready::At(at) => at,
-                Ready::Repeated(versions) => {
-                    return Ok(Appended { partition, versions, is_repeated: true });
-                }
-            };
-            match self.send(at, deadline).await {
-                Ok(versions) => {
-                    self.retries(|retries| retries.on_commit(&self.locks()));
-                    return Ok(Appended { partition, versions, is_repeated: false });
-                }
-                Err(AppendError::Conflict { .. }) => lost_at = Some(at),
-                Err(error) if is_busy(&error) => self.pause(BACKOFF).await?,
-                Err(error) => return Err(error.into()),
-            }
-            expect_patience(client, began, attempted_at, &self.writes[0].entity)?;
-        }
-    }
-
-    fn retries<T>(&self, step: impl FnOnce(&mut Retries) -> T) -> T {
-        step(self.writers.state().retries.entry(self.partition).or_default())
-    }
-
-    fn locks(&self) -> Vec<LockId> {
-        self.members.iter().map(|member| member.lock.id()).collect()
-    }
-
-    async fn pause(&self, time: Duration) -> Result<(), EntityError> {
-        self.client.pause(time).await.map_err(|_| EntityError::Closed)
-    }
-
-    /// Checks the request name and the versions, and waits for this client's turn. `lost_at` is the mark of the call's last
-    /// append, if that has met a conflict.
-    async fn prepare(&self, mut lost_at: Option<Mark>) -> Result<Ready, InspectError> {
-        let (client, own) = (self.client, self.client.id());
-        let began = client.clock.now();
-        let mut has_claimed = false;
-        let is_trusted =
-            lost_at.is_some() && client.planted.has(ClientBug::InspectorTrustsOldVersion);
-        self.register().await?;
-        loop {
-            let attempted_at = client.clock.now();
-            let (at, earlier) = self.search_name().await?;
-            let heads = self.heads(earlier.map_or(at, TransactionId::mark)).await?;
-            if earlier.is_some() {
-                return Ok(Ready::Repeated(heads.iter().map(|head| head.version).collect()));
-            }
-            let stale = self.stale(&heads)?.filter(|_| !is_trusted);
-            // A caller that has lost to this client's other callers would gain nothing from a claim.
-            let loss = match stale {
-                Some((_, head)) if head.author == Some(own) => None,
-                Some(_) => self.writes.iter().map(|write| write.version).max(),
-                None => lost_at.take(),
-            };
-            let now = client.clock.now();
-            // Another claim would move this client to the end of the queue.
-            if !has_claimed
-                && let Some(seen) = loss
-                && !heads.iter().all(|head| head.claims.includes(own))
-                && let Some(lease) = self.retries(|it| it.on_loss(&self.locks(), seen, now))
-            {
-                let claim = format::claiming(self.members.iter().map(|it| it.lock), lease);
-                // A claim in doubt has changed nothing, and must not look like changes in doubt.
-                has_claimed = client.append(self.partition, claim).await.is_ok();
-                continue;
-            }
-            let awaited = match stale.is_none() || has_claimed {
-                true => self.retries(|it| it.awaited(own, heads.iter().map(|it| &it.claims), now)),
-                false => None,
-            };
-            match (awaited, stale) {
-                (Some(end), _) => self.pause(POLL.min(end.since(now))).await?,
-                (None, None) => return Ok(Ready::At(at)),
-                (None, Some((write, head))) => {
-                    let (entity, expected) = (write.entity.clone(), write.version);
-                    return Err(InspectError::Stale { entity, expected, current: head.version });
-                }
-            }
-            expect_patience(client, began, attempted_at, &self.writes[0].entity)?;
-        }
-    }
-
-    /// Returns the first entity with another version. Fails if one has no known version or no state.
-    fn stale<'h>(&self, heads: &'h [Head]) -> Result<Option<(&Write, &'h Head)>, InspectError> {
-        for (Write { entity, .. }, head) in self.writes.iter().zip(heads) {
-            head.certain_version()?;
-            if let Some((id, reason)) = head.obstacle.clone() {
-                return Err(InspectError::Blocked { entity: entity.clone(), id, reason });
-            }
-        }
-        Ok(self.writes.iter().zip(heads).find(|(write, head)| write.version != head.version))
-    }
-
-    /// Registers the retention hold, and has changes declared, as the first decision of an instance does.
-    async fn register(&self) -> Result<(), EntityError> {
-        let changed = self.writes.iter().filter(|write| !write.changes.is_empty());
-        let kinds = BTreeSet::from_iter(changed.map(|write| &write.entity.kind));
-        for kind in kinds {
-            let (place, now) = ((self.partition, kind.clone()), self.client.clock.now());
-            let retry = self.writers.state().registered.get(&place).copied();
-            if retry.is_none_or(|retry| retry.is_some_and(|time| time <= now)) {
-                let is_declared = register_without_code(self.client, kind, self.partition).await?;
-                let retry = (!is_declared).then(|| now + UPGRADE_INTERVAL);
-                self.writers.state().registered.insert(place, retry);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the log's end, and the transaction up to it that has the request name.
-    async fn search_name(&self) -> Result<(Mark, Option<TransactionId>), EntityError> {
-        let Some(name) = &self.name else {
-            return Ok((self.client.searched_end(self.partition).await?, None));
-        };
-        let found = match self.client.earlier_attempts(self.partition, &[name.lock]).await {
-            Ok(found) => found,
-            Err(OnceError::Search(error)) => return Err(error.into()),
-            Err(OnceError::Append(error)) => return Err(error.into()),
-        };
-        match found.transactions.first().map(request::earlier) {
-            Some(earlier) if name.is_reused_after(&earlier) => Err(EntityError::Reused(earlier.id)),
-            earlier => Ok((found.newest, earlier.map(|it| it.id))),
-        }
-    }
-
-    async fn heads(&self, upto: Mark) -> Result<Vec<Head>, EntityError> {
-        let mut heads = Vec::with_capacity(self.writes.len());
-        for some in self.writes.chunks(CONCURRENT_SEARCHES) {
-            let names = some.iter().map(|write| write.entity.name());
-            let reads = Vec::from_iter(
-                names.map(|name| Head::read(self.client, self.partition, name, upto)),
-            );
-            heads.extend(try_join_all(reads).await?);
-        }
-        Ok(heads)
-    }
-
-    /// Appends the changes unless an entity was touched after a mark. Returns the new versions.
-    async fn send(&self, at: Mark, deadline: Option<Time>) -> Result<Vec<Mark>, AppendError> {
-        let Self { client, partition, writes, .. } = *self;
-        let mut changes = Vec::new();
-        for (index, write) in writes.iter().enumerate() {
-            changes.extend(write.changes.iter().map(|change| (index, change.clone())));
-        }
-        let subject = Subject { partition, at, members: self.members.clone() };
-        let (request, written) =
-            lone_decision(subject, changes, self.name.clone(), self.request_text.clone());
-        let positions = BTreeMap::from_iter(written.iter().map(|it| (it.entity, it.position)));
-        let read = self.members.iter().enumerate().filter(|(it, _)| !positions.contains_key(it));
-        let request = read.map(|(_, member)| member.lock).fold(request, AppendRequest::read_lock);
-        let request = request.at(at).retries(u32::MAX).accepting_inexact();
-        let time_left = deadline.map(|deadline| deadline.since(client.clock.now()));
-        let request = time_left.into_iter().fold(request, AppendRequest::timeout);
-        let preceding = request.draft.labels.preceding.len() as u64;
-        let first = client.append(partition, request).await?.0 - preceding;
-        assert!(
-            !at.includes(TransactionId(first)),
-            "changes follow the versions that they require"
-        );
-        let version = |(index, write): (usize, &Write)| match write.changes.is_empty() {
-            true => write.version,
-            false => TransactionId(first + positions[&index]).mark(),
-        };
-        Ok(writes.iter().enumerate().map(version).collect())
-    }
-}
-
 fn check_writes(writes: &[Write]) -> Result<(), InspectError> {
     if writes.len() > MAX_PAGE {
         let reason = format!("an append has {} entities; the limit is {MAX_PAGE}", writes.len());
@@ -433,10 +282,9 @@ fn expect_patience(
 async fn until<T>(
     client: &Client,
     deadline: Option<Time>,
-    partition: PartitionId,
     step: impl Future<Output = Result<T, InspectError>>,
 ) -> Result<T, InspectError> {
     let Some(deadline) = deadline else { return step.await };
     let ended = client.within(deadline.since(client.clock.now()), step).await;
-    ended.map_err(|_| EntityError::Closed)?.ok_or(EntityError::TimedOut(partition))?
+    ended.map_err(|_| EntityError::Closed)?.ok_or(EntityError::TimedOut(PartitionId(0)))?
 }

@@ -466,7 +466,7 @@ mod tests {
         let log = log_of([
             format::changing("show", &["a".to_owned()], Batch::new().push(0, "1").clone()),
             show.repairing(TransactionId(0), &[], ""),
-            format::claiming([A.exact_lock()], std::time::Duration::ZERO),
+            format::claiming([A.exact_lock()], std::time::Duration::ZERO, false),
             AppendRequest::new("?").append_lock(PartitionLocalLock::keyed("order", "a")),
             tagged.clone().label(format::CHANGES, "none"),
             tagged,

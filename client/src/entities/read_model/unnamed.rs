@@ -151,6 +151,7 @@ mod tests {
         let claim = committed(format::claiming(
             [Name { kind: "account", key: "a" }.exact_lock()],
             std::time::Duration::ZERO,
+            false,
         ));
         let batch = [decision("account", "a"), decision("show", "a"), claim];
         assert_eq!(search(&mut of_accounts(), &batch, &batch), (0, Vec::new()));

@@ -93,7 +93,7 @@ async fn clear_gap(mut some: Vec<&mut ConditionalAppend<'_>>, (at, start): (Mark
     let most_urgent = some.iter().min_by_key(|append| (append.deadline.is_none(), append.deadline));
     let most_urgent = most_urgent.expect("there are some");
     let lookup = most_urgent.lookup.of_all(some.iter().map(|append| &append.lookup));
-    let found = most_urgent.in_time(Box::pin(lookup.search(at, start, true))).await;
+    let found = most_urgent.in_time(|| Box::pin(lookup.search(at, start, true))).await;
     if let Some(upto) = found.ok().and_then(|found| found.clear_upto()) {
         some.iter_mut().for_each(|append| append.request.at = Some(upto));
     }

@@ -39,6 +39,7 @@ use waltz_protocol::time::Time;
 use self::lookup::{Found, Lookup};
 use crate::connection::client::Client;
 use crate::reading::newest::unread;
+use crate::values::classify::{Classify, ErrorKind};
 use crate::values::context::{AppendRequest, EmptyCondition};
 use crate::values::error::{AppendError, FeedError, OnceError, RefusedAppend};
 use crate::values::planted::ClientBug;
@@ -151,6 +152,22 @@ impl Client {
             }
         }
         Ok(None)
+    }
+
+    /// Repeats a read that gets no answer within the client's `request_timeout`, for a caller that is willing to wait
+    /// longer. The caller ends the wait at its deadline.
+    pub(crate) async fn repeat_until<T, E: Classify, F: Future<Output = Result<T, E>>>(
+        &self,
+        deadline: Option<Time>,
+        read: impl Fn() -> F,
+    ) -> Result<T, E> {
+        loop {
+            let result = read().await;
+            let is_unanswered = result.as_ref().is_err_and(|it| it.kind() == ErrorKind::TimedOut);
+            if !is_unanswered || deadline.is_none_or(|deadline| deadline <= self.clock.now()) {
+                return result;
+            }
+        }
     }
 
     /// Finds the committed attempts of several requests in the server's index, up to the end of the log.
@@ -282,7 +299,7 @@ impl<'a> ConditionalAppend<'a> {
             let at = request
                 .at
                 .unwrap_or_else(|| if conflicts.is_empty() { Mark::NONE } else { applied() });
-            request = request.write_lock(lock).at(at);
+            request = AppendRequest { is_named: true, ..request.write_lock(lock).at(at) };
         }
         Ok(Self {
             lookup: Lookup {
@@ -334,14 +351,16 @@ impl<'a> ConditionalAppend<'a> {
         let Some(at) = self.request.at.filter(|_| self.lookup.name.is_some()) else {
             return Ok(None);
         };
-        let lasting = async { Ok(client.require_lasting_names(partition).await) };
+        let lasting = || async {
+            Ok(client.repeat_until(self.deadline, || client.require_lasting_names(partition)).await)
+        };
         self.in_time(lasting).await.map_err(OnceError::Search)??;
         if at == Mark::NONE || client.planted.has(ClientBug::SkipRequestSearch) {
             return Ok(None);
         }
         let lookup =
             Lookup { conflicts: Vec::new(), name: self.lookup.name.clone(), ..self.lookup };
-        let found = self.in_time(Box::pin(lookup.search(Mark::NONE, at, false))).await;
+        let found = self.in_time(|| Box::pin(lookup.search(Mark::NONE, at, false))).await;
         Ok(found.map_err(OnceError::Search)?.request)
     }
 
@@ -358,7 +377,7 @@ impl<'a> ConditionalAppend<'a> {
     /// finds an earlier attempt. After a conflict or a failed search the mark stays, and the server has the first word.
     async fn catch_up(&mut self) -> Option<Outcome> {
         let (at, start) = self.gap()?;
-        let found = self.in_time(Box::pin(self.lookup.search(at, start, true))).await.ok()?;
+        let found = self.in_time(|| Box::pin(self.lookup.search(at, start, true))).await.ok()?;
         self.request.at = found.clear_upto().or(self.request.at);
         found.request.map(|id| Ok(AppendedOnce::repeated(id)))
     }
@@ -389,7 +408,7 @@ impl<'a> ConditionalAppend<'a> {
         if !exact {
             client.shared.extensions.get::<WindowStarts>().lock().insert(partition, id.mark());
         }
-        let error = match self.in_time(Box::pin(self.lookup.explain(at, conflict))).await {
+        let error = match self.in_time(|| Box::pin(self.lookup.explain(at, conflict))).await {
             Ok(Found { request: Some(id), .. }) => return Some(Ok(AppendedOnce::repeated(id))),
             Ok(Found { conflict: Some((id, lock)), .. }) => {
                 AppendError::Conflict { id, lock, exact: true }
@@ -412,12 +431,13 @@ impl<'a> ConditionalAppend<'a> {
         Some(Err(error.into()))
     }
 
-    async fn in_time<T>(
+    async fn in_time<T, F: Future<Output = Result<T, FeedError>>>(
         &self,
-        search: impl Future<Output = Result<T, FeedError>>,
+        search: impl Fn() -> F,
     ) -> Result<T, FeedError> {
-        let Some(deadline) = self.deadline else { return search.await };
         let client = self.lookup.client;
+        let search = client.repeat_until(self.deadline, search);
+        let Some(deadline) = self.deadline else { return search.await };
         client.within(deadline.since(client.clock().now()), search).await?.unwrap_or_else(|| {
             let reason = "the append's timeout passed while the log was searched";
             Err(FeedError::TimedOut(match client.shared.denial(self.lookup.partition) {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::{EntityMachine, ROUND_CALLS};
 use crate::claims::Contention;
-use crate::io::{CallId, Effect, RoundId};
+use crate::io::{CallId, Effect, Failure, RoundId};
 use crate::planted::EntityBug;
 use crate::queue::Owner;
 use crate::round::{Pending, Round};
@@ -12,7 +12,7 @@ use crate::round::{Pending, Round};
 /// A round gathers no call that would give it more entities. Each further one makes a conflict more likely.
 const ROUND_ENTITIES: usize = 256;
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     pub(super) fn start_rounds(&mut self) {
         while let Some((lock, capacity)) = self.freed.pop() {
             let Some(id) = self.queue.first(lock) else { continue };
@@ -20,7 +20,8 @@ impl<E: Clone> EntityMachine<E> {
             if !self.queue.is_next(*rank, call, call.job.map(|job| Owner::Job(job.id))) {
                 continue;
             }
-            let capacity = if *is_isolated || call.job.is_some() { 1 } else { capacity };
+            let is_alone = *is_isolated || call.job.is_some() || self.has_remote_callers();
+            let capacity = if is_alone { 1 } else { capacity };
             let job = call.job.filter(|_| !self.has_bug(EntityBug::EntityJobLosesPlace));
             let contention =
                 job.map_or_else(Contention::default, |it| Contention::of_job(it.conflicts));

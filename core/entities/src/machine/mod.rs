@@ -22,14 +22,13 @@ use waltz_protocol::id::Mark;
 use waltz_protocol::locks::LockId;
 use waltz_protocol::time::Time;
 
-use crate::claims::Leases;
-use crate::io::{Answer, Call, CallId, Config, Effect, Input, JobId, RoundId};
+use crate::claims::{ANY_REMOTE_CALLER, Leases};
+use crate::io::{Answer, Call, CallId, Config, Effect, Failure, Input, JobId, RoundId};
 use crate::planted::EntityBug;
 use crate::queue::{Owner, Queue, Rank};
+use crate::retries::Retries;
 use crate::round::{Pending, Round};
 
-/// How long a busy server is left alone.
-pub const BACKOFF: Duration = Duration::from_millis(20);
 /// How long a call whose deadline has passed waits for the result of its append, which has the same deadline.
 pub const RESULT_DELAY: Duration = Duration::from_millis(100);
 /// The size of a round's append, until a refusal shows that the nodes have a lower limit.
@@ -73,6 +72,7 @@ pub struct EntityMachine<E> {
     holds: BTreeMap<JobId, Hold>,
     timers: BTreeSet<(Time, Timer)>,
     leases: Leases,
+    retries: Retries,
     searches: names::Searches,
     round_bytes: usize,
     is_closed: bool,
@@ -81,7 +81,7 @@ pub struct EntityMachine<E> {
     effects: Vec<Effect<E>>,
 }
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     pub fn new(config: Config) -> Self {
         Self {
             config,
@@ -93,6 +93,7 @@ impl<E: Clone> EntityMachine<E> {
             holds: BTreeMap::new(),
             timers: BTreeSet::new(),
             leases: Leases::default(),
+            retries: Retries::default(),
             searches: names::Searches::default(),
             round_bytes: ROUND_BYTES,
             is_closed: false,
@@ -117,6 +118,7 @@ impl<E: Clone> EntityMachine<E> {
             Input::Tick => {}
             Input::Close => self.close(),
         }
+        self.abandon_searches();
         self.start_rounds();
         self.start_search();
         effects.append(&mut self.effects);
@@ -137,6 +139,20 @@ impl<E: Clone> EntityMachine<E> {
 
     fn has_bug(&self, bug: EntityBug) -> bool {
         self.config.planted.has(bug)
+    }
+
+    fn has_remote_callers(&self) -> bool {
+        self.config.client == ANY_REMOTE_CALLER
+    }
+
+    /// Fails a call whose read has failed, unless it goes on waiting until its deadline. Returns whether it has failed.
+    fn fail_read(&mut self, id: CallId, error: &E) -> bool {
+        let has_deadline = self.calls.get(&id).is_some_and(|it| it.call.deadline.is_some());
+        let fails = !(has_deadline && error.is_outage());
+        if fails {
+            self.answer(id, Answer::Failed(error.clone()), Basis::NoState);
+        }
+        fails
     }
 
     fn on_call(&mut self, id: CallId, call: Call) {
@@ -189,6 +205,7 @@ impl<E: Clone> EntityMachine<E> {
         if let Some(time) = pending.timer {
             self.timers.remove(&(time, Timer::Call(id)));
         }
+        self.searches.forsaken.extend(pending.round.filter(|_| !pending.names.is_empty()));
         match pending.round {
             None => {
                 self.queue.leave(pending.rank, &pending.call);

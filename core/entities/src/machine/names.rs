@@ -10,18 +10,20 @@
 use waltz_protocol::id::Mark;
 
 use super::{Basis, EntityMachine};
-use crate::io::{Answer, Earlier, Effect, Name, RoundId, Searched};
+use crate::io::{Answer, Earlier, Effect, Failure, Name, RoundId, Searched};
 use crate::planted::EntityBug;
 use crate::round::{ByName, Next, Round, Step};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Searches {
-    /// The rounds of the search in flight.
-    running: Vec<RoundId>,
+    /// The rounds of the search in flight, each with the number of its names. A round that no longer waits is `None`.
+    running: Vec<(Option<RoundId>, usize)>,
     waiting: Vec<RoundId>,
+    /// The rounds of the named calls that this step has answered.
+    pub(super) forsaken: Vec<RoundId>,
 }
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     /// Has the round wait for a search, if it has names that are not known to be absent.
     pub(super) fn search_names(&mut self, round: &Round<E>) -> Option<Next<E>> {
         if round.run.names == 0 {
@@ -37,22 +39,46 @@ impl<E: Clone> EntityMachine<E> {
         })
     }
 
-    pub(super) fn start_search(&mut self) {
-        let Searches { running, waiting } = &mut self.searches;
-        if running.is_empty() && !waiting.is_empty() {
-            std::mem::swap(running, waiting);
-            let names = running.iter().flat_map(|id| match &self.rounds[id].step {
-                Step::Searching(names) => names.iter().copied(),
-                _ => unreachable!("a round does nothing else while it waits for a search"),
-            });
-            self.effects.push(Effect::Search(names.collect()));
+    /// Lets a round go on without its search once a named call has left it. The search may be waiting for the archive, which
+    /// the other calls on the round's entities don't need.
+    pub(super) fn abandon_searches(&mut self) {
+        while let Some(id) = self.searches.forsaken.pop() {
+            if !self.rounds.get(&id).is_some_and(|it| matches!(it.step, Step::Searching(_))) {
+                continue;
+            }
+            self.searches.waiting.retain(|other| *other != id);
+            for (round, _) in &mut self.searches.running {
+                round.take_if(|other| *other == id);
+            }
+            let round = self.rounds.remove(&id).expect("it was just found");
+            self.advance(round);
         }
+    }
+
+    pub(super) fn start_search(&mut self) {
+        let Searches { running, waiting, .. } = &mut self.searches;
+        if !running.is_empty() || waiting.is_empty() {
+            return;
+        }
+        let mut all = Vec::new();
+        for id in waiting.drain(..) {
+            let Step::Searching(names) = &self.rounds[&id].step else {
+                unreachable!("a round does nothing else while it waits for a search")
+            };
+            running.push((Some(id), names.len()));
+            all.extend(names);
+        }
+        self.effects.push(Effect::Search(all));
     }
 
     pub(super) fn on_searched(&mut self, Searched { end, names }: Searched<E>) {
         assert!(!self.searches.running.is_empty(), "a search ends once");
         let mut results = names.into_iter();
-        for id in std::mem::take(&mut self.searches.running) {
+        for (id, count) in std::mem::take(&mut self.searches.running) {
+            let Some(id) = id else {
+                results.by_ref().take(count).for_each(drop);
+                continue;
+            };
             let mut round = self.rounds.remove(&id).expect("it waits for the search");
             let Step::Searching(locks) = std::mem::replace(&mut round.step, Step::Starting) else {
                 unreachable!("a round does nothing else while it waits for a search")
@@ -88,8 +114,11 @@ impl<E: Clone> EntityMachine<E> {
             let Some(pending) = self.calls.get(id) else { continue };
             let error = pending.names.iter().find_map(|name| errors.get(name.lock));
             let repeat = || repeat_of(&pending.names, &round.earlier).filter(|_| is_hasty);
-            if let Some(answer) = error.cloned().map(Answer::Failed).or_else(repeat) {
-                has_lost_writer |= pending.is_writer();
+            let is_writer = pending.is_writer();
+            if let Some(error) = error {
+                has_lost_writer |= self.fail_read(*id, error) && is_writer;
+            } else if let Some(answer) = repeat() {
+                has_lost_writer |= is_writer;
                 self.answer(*id, answer, Basis::NoState);
             }
         }

@@ -6,7 +6,7 @@ use waltz_protocol::id::Mark;
 
 use super::names::repeat_of;
 use super::{Basis, EntityMachine};
-use crate::io::{Answer, Effect, Entity, Loaded, Outcome, Proposal, RoundId, Task};
+use crate::io::{Answer, Effect, Entity, Failure, Loaded, Outcome, Proposal, RoundId, Task};
 use crate::planted::EntityBug;
 use crate::round::{ByName, Next, Round, Step, Verdict, View};
 
@@ -15,7 +15,7 @@ const LOCK_BYTES: usize = 40;
 /// The most request names of a round. Together with its entities, they fit the default limit of a record's locks.
 const ROUND_NAMES: usize = 512;
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     pub(super) fn on_outcome(&mut self, id: RoundId, outcome: Outcome<E>) {
         let mut round = self.rounds.remove(&id).expect("a task belongs to a round");
         let next = match (std::mem::replace(&mut round.step, Step::Starting), outcome) {
@@ -53,10 +53,8 @@ impl<E: Clone> EntityMachine<E> {
             }
             (Step::Deciding | Step::Applying(_), Outcome::Reload) => round.reload(Mark::NONE),
             (_, Outcome::Failed(error)) => {
-                for id in std::mem::take(&mut round.calls) {
-                    self.answer(id, Answer::Failed(error.clone()), Basis::NoState);
-                }
-                round.restart();
+                round.calls.retain(|id| !self.fail_read(*id, &error));
+                round.reload(Mark::NONE);
             }
             _ => panic!("an outcome has to fit its task"),
         }
@@ -144,10 +142,11 @@ impl<E: Clone> EntityMachine<E> {
                 Err(error) => _ = errors.insert(entity, error),
             }
         }
+        let mut is_complete = true;
         for id in round.calls.iter().filter(|_| !errors.is_empty()) {
             let own = self.calls.get(id).into_iter().flat_map(|pending| &pending.call.entities);
             if let Some(error) = own.filter_map(|entity| errors.get(entity)).next().cloned() {
-                self.answer(*id, Answer::Failed(error), Basis::NoState);
+                is_complete &= self.fail_read(*id, &error);
             }
         }
         round.end = round.end.or(loaded.end);
@@ -158,7 +157,8 @@ impl<E: Clone> EntityMachine<E> {
         let is_loaded = |entity: &Entity| {
             entities.binary_search(entity).is_ok() && !errors.contains_key(entity)
         };
-        if round.calls[known..].iter().flat_map(|id| &self.calls[id].call.entities).all(is_loaded) {
+        let mut added = round.calls[known..].iter().flat_map(|id| &self.calls[id].call.entities);
+        if is_complete && added.all(is_loaded) {
             assert!(
                 loaded.at >= round.needed || errors.len() == entities.len(),
                 "a load reaches its mark"
@@ -186,6 +186,10 @@ impl<E: Clone> EntityMachine<E> {
             pending.verdict = Some(Verdict::Refused(repeat));
             round.run.next += 1;
             return Next::Again;
+        }
+        if let Some(claim) = proposal.lost_after.and_then(|seen| self.claim_for_retry(round, seen))
+        {
+            return claim;
         }
         let writes = proposal.bytes > 0;
         let claim = writes.then(|| self.claim_before(round, call)).flatten();
@@ -219,7 +223,7 @@ impl<E: Clone> EntityMachine<E> {
 
     /// Records the result of the current decision, whose changes are applied.
     fn accept(&mut self, round: &mut Round<E>, proposal: Proposal<E>) {
-        let Proposal { bytes, names, is_conditional, changed_locks, refusal } = proposal;
+        let Proposal { bytes, names, is_conditional, changed_locks, refusal, .. } = proposal;
         let id = round.calls[round.run.next];
         round.run.next += 1;
         let Some(pending) = self.calls.get_mut(&id) else {
@@ -266,7 +270,14 @@ impl<E: Clone> EntityMachine<E> {
         let refusal = Some(error);
         self.accept(
             round,
-            Proposal { bytes: 0, names, is_conditional: false, changed_locks: Vec::new(), refusal },
+            Proposal {
+                bytes: 0,
+                names,
+                is_conditional: false,
+                changed_locks: Vec::new(),
+                refusal,
+                lost_after: None,
+            },
         );
     }
 }

@@ -3,13 +3,14 @@
 
 use waltz_protocol::id::Mark;
 
-use super::{BACKOFF, Basis, EntityMachine};
-use crate::claims::job_lease;
-use crate::io::{Answer, Append, CallId, Outcome, Task};
+use super::turns::locks_of;
+use super::{Basis, EntityMachine};
+use crate::claims::{BACKOFF, job_lease};
+use crate::io::{Answer, Append, CallId, Failure, Outcome, Task};
 use crate::planted::EntityBug;
 use crate::round::{Next, Round, Step, Verdict};
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     /// Chooses the next task of a round whose decisions have all run.
     pub(super) fn settle(&mut self, round: &mut Round<E>) -> Next<E> {
         let Some(first) = round.calls.iter().copied().find(|id| self.calls.contains_key(id)) else {
@@ -69,6 +70,14 @@ impl<E: Clone> EntityMachine<E> {
                 );
                 round.restart();
             }
+            Outcome::Failed(error) if error.is_outage() => {
+                for id in &round.calls {
+                    if self.calls.get(id).is_some_and(|pending| pending.is_writer()) {
+                        self.fail_read(*id, &error);
+                    }
+                }
+                round.reload(Mark::NONE);
+            }
             failure => self.on_not_appended(round, failure),
         }
     }
@@ -111,13 +120,20 @@ impl<E: Clone> EntityMachine<E> {
 
     pub(super) fn on_appended(&mut self, round: &mut Round<E>, outcome: Outcome<E>) -> Next<E> {
         match outcome {
-            Outcome::Done => self.conclude_all(round, Basis::Commit),
+            Outcome::Done => {
+                if self.has_remote_callers() {
+                    self.retries.on_commit(&locks_of(round));
+                }
+                self.conclude_all(round, Basis::Commit)
+            }
             Outcome::Failed(error) => self.fail_writers(round, &error),
+            // A remote caller has to back off itself.
+            Outcome::Busy(error) if self.has_remote_callers() => self.fail_writers(round, &error),
             refusal => {
                 self.recall(round);
                 match refusal {
                     Outcome::Conflict { id, lock } => self.on_conflict(round, id, lock),
-                    Outcome::Busy => {
+                    Outcome::Busy(_) => {
                         round.may_gather = true;
                         return Next::Perform(Step::Waiting, Task::Wait(self.now + BACKOFF));
                     }
@@ -211,6 +227,11 @@ impl<E: Clone> EntityMachine<E> {
                 round.claimed.clear();
                 let at = round.view().at;
                 self.conclude_all(round, Basis::Read { at, end: round.end.unwrap_or(at) });
+            }
+            Outcome::Repeated(name, earlier) => {
+                round.earlier.insert(name, earlier);
+                self.recall(round);
+                round.restart();
             }
             Outcome::Failed(error) => {
                 self.answer(round.calls[0], Answer::Failed(error), Basis::NoState);

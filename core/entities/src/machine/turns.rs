@@ -5,17 +5,17 @@
 
 use std::time::Duration;
 
-use waltz_protocol::id::TransactionId;
+use waltz_protocol::id::{Mark, TransactionId};
 use waltz_protocol::locks::LockId;
 use waltz_protocol::time::Time;
 
-use super::{BACKOFF, Basis, EntityMachine};
+use super::{Basis, EntityMachine};
 use crate::claims::{Claims, GIVE_UP_AFTER};
-use crate::io::{Answer, CallId, Entity, Outcome, Task};
+use crate::io::{Answer, CallId, Config, Entity, Failure, Outcome, Task};
 use crate::planted::EntityBug;
 use crate::round::{Next, Round, Step};
 
-impl<E: Clone> EntityMachine<E> {
+impl<E: Failure> EntityMachine<E> {
     pub(super) fn on_conflict(&mut self, round: &mut Round<E>, rival: TransactionId, lock: LockId) {
         round.reload(rival.mark());
         round.may_gather = true;
@@ -65,15 +65,8 @@ impl<E: Clone> EntityMachine<E> {
         }
         let first = round.calls[0];
         let entities = &self.calls[&first].call.entities;
-        let is_claimed = |entity: &Entity| {
-            round
-                .view()
-                .claims
-                .get(entity)
-                .is_some_and(|claims| claims.includes(self.config.client))
-        };
         // Another claim would move this instance to the end of the queue.
-        if !entities.iter().all(is_claimed)
+        if !self.has_claimed(round, entities)
             && let Some(lease) = round.contention.take_claim()
         {
             round.claimed.extend(entities.iter().cloned());
@@ -94,16 +87,27 @@ impl<E: Clone> EntityMachine<E> {
     ) -> Option<(TransactionId, Time)> {
         let claims =
             self.calls[&call].call.entities.iter().filter_map(|it| round.view().claims.get(it));
-        let planted = self.config.planted;
-        claims.flat_map(|claims| claims.ahead_of(self.config.client)).find_map(|claim| {
-            let lease =
-                if planted.has(EntityBug::EntityClaimIsShort) { BACKOFF } else { claim.lease };
-            let mut until = self.leases.end_of(claim.id, lease, self.now);
-            if planted.has(EntityBug::EntityClaimNeverEnds) {
-                until = self.now + lease;
-            }
-            (until > self.now).then_some((claim.id, until))
-        })
+        let Config { client, planted, .. } = self.config;
+        // The leases of all entities begin now.
+        let awaited = claims.map(|claims| self.leases.awaited(claims, client, self.now, planted));
+        awaited.fold(None, Option::or)
+    }
+
+    /// Claims the entities of a remote caller that keeps losing. The round then waits for its turn before it answers, and
+    /// leaves the claim to the caller's next attempt.
+    pub(super) fn claim_for_retry(&mut self, round: &mut Round<E>, seen: Mark) -> Option<Next<E>> {
+        let entities = self.entities_of(round);
+        if round.contention.has_claimed() || self.has_claimed(round, &entities) {
+            return None;
+        }
+        let lease = self.retries.on_loss(&locks_of(round), seen, self.now)?;
+        round.contention.on_claim(lease);
+        Some(Next::Perform(Step::Claiming, Task::Claim { entities, lease }))
+    }
+
+    fn has_claimed(&self, round: &Round<E>, entities: &[Entity]) -> bool {
+        let claims = |entity| round.view().claims.get(entity);
+        entities.iter().all(|it| claims(it).is_some_and(|all| all.includes(self.config.client)))
     }
 
     pub(super) fn wait_for_claim(
@@ -140,4 +144,8 @@ impl<E: Clone> EntityMachine<E> {
             }
         }
     }
+}
+
+pub(super) fn locks_of<E>(round: &Round<E>) -> Vec<LockId> {
+    round.entities.iter().map(|entity| entity.lock).collect()
 }

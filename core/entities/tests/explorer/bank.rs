@@ -175,3 +175,10 @@ impl Decision {
 pub(crate) fn lock_bytes(count: usize) -> usize {
     count * LOCK_BYTES
 }
+
+impl waltz_entities::Failure for Error {
+    /// The model's reads fail at once, instead of after a timeout.
+    fn is_outage(&self) -> bool {
+        false
+    }
+}

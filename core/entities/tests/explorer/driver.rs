@@ -279,10 +279,15 @@ impl World {
         let fingerprint = decision.fingerprint.map(|it| it.to_string());
         Outcome::Proposed(Proposal {
             bytes: if writes { decision.bytes() } else { 0 },
-            names: Vec::from_iter(run.request.map(|name| Name { lock: name.lock(), fingerprint })),
+            names: Vec::from_iter(run.request.map(|name| Name {
+                lock: name.lock(),
+                fingerprint,
+                is_strict: false,
+            })),
             is_conditional: decision.unless.is_some() && refusal.is_none(),
             changed_locks: Vec::from_iter(decision.also.filter(|_| writes).map(Key::lock)),
             refusal,
+            lost_after: None,
         })
     }
 
@@ -384,7 +389,7 @@ impl World {
         }
         let outcome = if self.chance(3) {
             self.coverage.insert("a busy server");
-            Outcome::Busy
+            Outcome::Busy(Error::Unavailable(self.now))
         } else if self.chance(3) {
             Outcome::Failed(Error::Unavailable(self.now))
         } else {

@@ -73,6 +73,10 @@ impl Member {
                 result.attempt.make_last();
                 self.refuse(result, reason, effects);
             }
+            Verdict::BrokeRule(reason) => {
+                result.attempt.park_on_failure();
+                self.refuse(result, reason, effects);
+            }
             Verdict::Unreadable(error) => {
                 self.wait_for_reader(&result.attempt, &error, now, effects);
                 self.settle(result, Err(AttemptError::Unreadable(error)), effects);

@@ -265,7 +265,7 @@ impl Unit {
         while let Some(record) = reader.next_record()? {
             unit.bytes += record.len();
             let transaction = Transaction::of_record(record)?;
-            let request = transaction.to_request().await?;
+            let request = transaction.to_request().await?.forwarded();
             unit.request =
                 if unit.count == 0 { request } else { unit.request.followed_by(request) };
             unit.count += 1;

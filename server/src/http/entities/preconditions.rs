@@ -59,12 +59,11 @@ impl<'a> Preconditions<'a> {
         self.if_match.is_empty() || self.if_match.iter().any(fits)
     }
 
-    /// Whether the reader has this version already. A proxy that compresses the answer makes its tag weak.
+    /// Whether the reader has this version already.
     pub(super) fn is_cached(&self, version: &str, exists: bool) -> bool {
-        self.if_none_match.iter().any(|tag| {
-            (*tag == "*" && exists)
-                || unquoted(tag.strip_prefix("W/").unwrap_or(tag)) == Some(version)
-        })
+        self.if_none_match
+            .iter()
+            .any(|tag| (*tag == "*" && exists) || unquoted(tag) == Some(version))
     }
 }
 
@@ -80,6 +79,7 @@ fn tags<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Vec<&'a str>, R
     Ok(tags)
 }
 
+/// A proxy that compresses an answer makes its tag weak. The tag still names the entity's exact version.
 fn unquoted(tag: &str) -> Option<&str> {
-    tag.strip_prefix('"')?.strip_suffix('"')
+    tag.strip_prefix("W/").unwrap_or(tag).strip_prefix('"')?.strip_suffix('"')
 }

@@ -22,7 +22,7 @@ use crate::http::bounds::{CHANGES, ENTITIES, REASON_BYTES, REPLACEMENTS, REQUEST
 use crate::http::callers::Caller;
 use crate::http::history::PartitionReader;
 use crate::http::lists::List;
-use crate::http::parse::{Seen, check_length};
+use crate::http::parse::{Seen, check_length, parse_json};
 use crate::http::refusal::Refusal;
 use crate::http::request_names::{check_name, idempotency_key};
 
@@ -156,7 +156,7 @@ pub(in crate::http) async fn repair(
 }
 
 fn parse<'a, T: Deserialize<'a>>(body: &'a [u8], what: &str) -> Result<T, Refusal> {
-    serde_json::from_slice(body)
+    parse_json(body)
         .map_err(|error| Refusal::wrong(format_args!("the body is not a valid {what}: {error}")))
 }
 
@@ -179,7 +179,7 @@ fn name_of(
             Some(Request::new(name))
         }
         None => idempotency_key(&request.headers)?
-            .map(|key| Request::new(key).fingerprint(contents_of(writes))),
+            .map(|key| Request::new(key).fingerprint(contents_of(writes)).strict()),
     };
     match (name, fingerprint) {
         (name, None) => Ok(name),

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use waltz_bench::checked::{Counters, Step};
 use waltz_client::{
     CallbackError, ClientCallbacks, CreationId, FeedStart, Mark, PartitionId, Transaction,
+    TransactionBuilder,
 };
 
 #[derive(Debug, Default)]
@@ -26,7 +27,12 @@ impl Database {
 }
 
 impl Counters for Database {
-    async fn value(&self, partition: PartitionId, counter: u32) -> Result<u64, CallbackError> {
+    async fn value(
+        &self,
+        builder: &mut TransactionBuilder,
+        counter: u32,
+    ) -> Result<u64, CallbackError> {
+        let partition = builder.partition();
         Ok(self.with(partition, |applied| applied.counters.get(&counter).copied().unwrap_or(0)))
     }
 }

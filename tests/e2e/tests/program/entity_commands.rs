@@ -102,7 +102,11 @@ async fn a_blocked_entity_is_shown_as_such_and_repaired_after_a_confirmation() {
     let accounts = client.entities::<Account>(1);
     let broken =
         AppendRequest::new("five").append_lock(PartitionLocalLock::keyed("account", "ada"));
-    let id = client.append(PartitionId(0), broken.label("key.0", "ada")).await.unwrap().to_string();
+    let id = client
+        .append(PartitionId(0), broken.event("account").label("key.0", "ada"))
+        .await
+        .unwrap()
+        .to_string();
     accounts.read("ada", |it| it.0).await.unwrap_err();
     let text = stdout(&done(node.run(["entity", "show", "account", "ada"])));
     assert!(text.contains("BLOCKS THE ENTITY") && text.contains("waltz entity repair"), "{text}");

@@ -186,7 +186,7 @@ fn the_page_the_dashboard_and_the_alerts_name_what_a_node_exports() {
     let exported = names(&get(&node, "/metrics").1);
 
     let page = read("docs/metrics.md");
-    let (of_nodes, _) = page.split_once("\n## Client metrics\n").unwrap();
+    let (of_nodes, of_clients) = page.split_once("\n## Client metrics\n").unwrap();
     let rows = of_nodes.lines().filter_map(|line| line.strip_prefix("| `"));
     let rows = rows.filter_map(|line| line.split_once('`')).map(|(name, _)| name.to_owned());
     let documented: BTreeSet<_> = rows.filter(|name| !name.starts_with('/')).collect();
@@ -208,8 +208,9 @@ fn the_page_the_dashboard_and_the_alerts_name_what_a_node_exports() {
         for series in used {
             let known = exported.contains(&series)
                 || exported.contains(metric_of(&series))
+                || of_clients.contains(&format!("| `{}` |", metric_of(&series)))
                 || recorded.contains(&*series);
-            assert!(known, "no node exports {series}, which {expression:?} names");
+            assert!(known, "no node or client exports {series}, which {expression:?} names");
         }
     }
 }

@@ -6,10 +6,10 @@ use clap::Args;
 use sqlx::{MySqlPool, PgPool, SqlitePool};
 use waltz_bench::checked::Counters;
 use waltz_bench::checked::client::{self, ClientArgs};
-use waltz_client::{CallbackError, PartitionId, Transaction};
+use waltz_client::{CallbackError, Transaction};
 use waltz_sql::{SqlApply, SqlCallbacks, SqlOptions, sqlx};
 
-use super::ledger::{Book, COUNTERS, Ledger};
+use super::ledger::{Applied, Book, COUNTERS, Ledger};
 
 /// How an instance ends whose database and log don't fit.
 const BROKEN: i32 = 3;
@@ -47,21 +47,12 @@ pub(crate) fn run(args: &InstanceArgs) -> anyhow::Result<ExitCode> {
 async fn serve<B: Book>(args: &InstanceArgs, book: B) -> anyhow::Result<ExitCode>
 where
     Ledger: SqlApply<B::Database>,
+    Applied<B::Database>: Counters,
 {
     // Trials would hide a missed conflict between the locks of two instances.
     let options = SqlOptions::default().without_trials();
     let callbacks = SqlCallbacks::with_options(book.pool(), Ledger, options);
     callbacks.migrate().await?;
-    client::run(&args.client, callbacks, Applied(book), COUNTERS).await?;
+    client::run(&args.client, callbacks.clone(), Applied(callbacks), COUNTERS).await?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// The counters in the database.
-#[derive(Clone)]
-struct Applied<B>(B);
-
-impl<B: Book> Counters for Applied<B> {
-    async fn value(&self, partition: PartitionId, counter: u32) -> Result<u64, CallbackError> {
-        Ok(self.0.value(partition, counter).await? as u64)
-    }
 }

@@ -6,9 +6,11 @@
 use std::future::Future;
 
 use sqlx::{MySql, MySqlPool, PgPool, Postgres, Row, Sqlite, SqlitePool};
-use waltz_bench::checked::Step;
-use waltz_client::{CallbackError, Mark, PartitionId, Transaction, TransactionId};
-use waltz_sql::{Connection, Events, SqlApply, SqlDatabase, sqlx};
+use waltz_bench::checked::{Counters, Step};
+use waltz_client::{
+    CallbackError, Mark, PartitionId, Transaction, TransactionBuilder, TransactionId,
+};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlDatabase, sqlx};
 
 /// How many partitions there are.
 pub(crate) const PARTITIONS: u32 = 4;
@@ -34,18 +36,22 @@ async fn step_of(transaction: &Transaction) -> Result<Step, CallbackError> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ledger;
 
+/// The counters as decisions read them, in a snapshot. MariaDB shows a commit to other sessions before it has written it to
+/// disk, so after a kill a direct read could be older than the client's mark.
+pub(crate) struct Applied<DB: SqlDatabase>(pub(crate) SqlCallbacks<DB, Ledger>);
+
+impl<DB: SqlDatabase> Clone for Applied<DB> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
+
 /// The ledger's tables, in whichever database.
 pub(crate) trait Book: Clone + Send + Sync + 'static {
     type Database: SqlDatabase;
 
     /// Makes the tables and the counters.
     fn create(&self) -> impl Future<Output = sqlx::Result<()>> + Send;
-    /// What a counter is.
-    fn value(
-        &self,
-        partition: PartitionId,
-        counter: u32,
-    ) -> impl Future<Output = sqlx::Result<i64>> + Send;
     /// What all counters come to.
     fn total(&self) -> impl Future<Output = sqlx::Result<i64>> + Send;
     /// The notes of a partition from an id on, in the order of ids, so many at most.
@@ -102,6 +108,18 @@ macro_rules! ledger {
             }
         }
 
+        impl Counters for Applied<$database> {
+            async fn value(
+                &self,
+                builder: &mut TransactionBuilder,
+                counter: u32,
+            ) -> Result<u64, CallbackError> {
+                let read = sqlx::query_scalar($read).bind(number(builder.partition(), counter));
+                let value: i64 = self.0.read(builder).await?.fetch_one(read).await?;
+                Ok(value as u64)
+            }
+        }
+
         impl Book for $pool {
             type Database = $database;
 
@@ -116,11 +134,6 @@ macro_rules! ledger {
                     sqlx::query(counter).execute(self).await?;
                 }
                 Ok(())
-            }
-
-            async fn value(&self, partition: PartitionId, counter: u32) -> sqlx::Result<i64> {
-                let read = sqlx::query($read).bind(number(partition, counter));
-                read.fetch_one(self).await?.try_get(0)
             }
 
             async fn total(&self) -> sqlx::Result<i64> {

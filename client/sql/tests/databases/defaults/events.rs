@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use sqlx::Sqlite;
+use waltz_client::erasure::Vault;
 use waltz_client::workers::{Timer, message};
-use waltz_client::{AppendRequest, RebuildOptions, TransactionBuilder};
-use waltz_sql::SqlKeyStore;
+use waltz_client::{
+    AppendRequest, CallbackError, RebuildOptions, Transaction, TransactionBuilder, Utf8,
+};
+use waltz_sql::{Connection, Events, SqlApply, SqlCallbacks, SqlKeyStore};
 
 use super::{Database, Log, Names, P, assert_fails, book};
 use crate::support::TestDatabase;
@@ -152,7 +155,7 @@ async fn a_transaction_without_an_event_stalls_until_it_is_declared() {
 }
 
 #[tokio::test]
-async fn decrypting_needs_a_declaration_of_erasures_which_arrive_unless_they_are_ignored() {
+async fn decrypting_needs_a_declaration_of_erasures_which_arrive_only_if_they_are_declared() {
     let declarations: [(Names, bool); 4] = [
         (OLD, false),
         (&["*"], false),
@@ -172,7 +175,65 @@ async fn decrypting_needs_a_declaration_of_erasures_which_arrive_unless_they_are
         shop.submit("sale", book(100)).await.unwrap();
         vault.erase("ada").await.unwrap();
         shop.client.flush().await.unwrap();
-        let balance = if events.contains(&"waltz-erased:ignored") { 100 } else { 0 };
+        let balance = if events.contains(&"waltz-erased") { 0 } else { 100 };
         assert_eq!(database.balance().await, balance, "{events:?}");
     }
+}
+
+#[tokio::test]
+async fn a_service_starts_only_once_it_has_declared_or_ignored_the_erasures_in_its_log() {
+    let log = Log::new().await;
+    let keys = Database::<Sqlite>::new().await;
+    let vault = log.writer.vault(SqlKeyStore::open(keys.pool.clone()).await.unwrap());
+    vault.encrypt("4711", "1 Main Street").await.unwrap();
+    let database = Database::<Sqlite>::new().await;
+    let running = log.serve(&database, OLD).await;
+    log.append("sale", book(100)).await;
+    vault.erase("4711").await.unwrap();
+    running.submit("sale", book(1)).await.unwrap();
+    running.close().await;
+
+    let refused = log.connect(database.callbacks(OLD).await).await;
+    refused.problem_with("waltz-erased:ignored").await;
+    refused.close().await;
+    // The database has not forgotten the erasure that it passed.
+    let late = log.connect(database.callbacks(&["sale", "waltz-erased"]).await).await;
+    late.problem_with("waltz-erased:confirmed").await;
+    late.close().await;
+    log.serve(&database, &["sale", "waltz-erased:ignored"]).await.close().await;
+    assert_eq!(database.balance().await, 101);
+}
+
+#[tokio::test]
+async fn apply_may_not_decrypt_through_the_vault_of_another_client() {
+    struct Decrypting(Vault<SqlKeyStore<Sqlite>>);
+
+    impl SqlApply<Sqlite> for Decrypting {
+        fn events(&self) -> Events {
+            Events::new(["moved"])
+        }
+
+        async fn apply(
+            &self,
+            transaction: &Transaction,
+            _: &mut Connection<'_, Sqlite>,
+        ) -> Result<(), CallbackError> {
+            self.0.decrypt(&transaction.data(&Utf8).await?).await?;
+            Ok(())
+        }
+    }
+
+    let log = Log::new().await;
+    let keys = Database::<Sqlite>::new().await;
+    let vault = log.writer.vault(SqlKeyStore::open(keys.pool.clone()).await.unwrap());
+    let secret = vault.encrypt("ada", "1 Main Street").await.unwrap();
+    let database = Database::<Sqlite>::new().await;
+    let callbacks = SqlCallbacks::new(database.pool.clone(), Decrypting(vault));
+    Box::pin(callbacks.migrate()).await.unwrap();
+    let client = log.cluster.connect(log.config.clone(), callbacks).await.unwrap();
+    let moving = client.submit_fn(P, move |mut builder: TransactionBuilder| {
+        builder.event("moved").data_bytes(secret.clone());
+        async move { Ok(builder.commit(())) }
+    });
+    assert_fails(moving.await, &["waltz-erased"]);
 }

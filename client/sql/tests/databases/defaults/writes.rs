@@ -29,7 +29,8 @@ impl<DB: TestDatabase> Shop<DB> {
         let log = Log::new().await;
         let database = Database::<DB>::new().await;
         DB::execute(&database.pool, schema).await;
-        let instance = log.connect(database.callbacks_with(&["changed"], options).await).await;
+        let callbacks = database.callbacks_with(&["changed", "own", "foreign"], options).await;
+        let instance = log.connect(callbacks).await;
         Self { instance, database, log }
     }
 
@@ -49,14 +50,21 @@ impl<DB: TestDatabase> Shop<DB> {
         assert_eq!(self.log.length().await, length + 2);
     }
 
-    /// Commits the statement without a decision, from this instance and from another service.
-    async fn applies_twice(&self, statement: &str) {
-        let request = AppendRequest::new(statement.to_owned()).event("changed");
-        self.instance.client.append(P, request).await.unwrap();
-        self.log.append("changed", statement).await;
+    /// Commits the statement without a decision, from this instance and from another service. Each time, the instance
+    /// applies it, and then refuses that event.
+    async fn applies_twice(&self, statement: &str, name: &str) {
+        let append = |event| {
+            self.instance.client.append(P, AppendRequest::new(statement.to_owned()).event(event))
+        };
+        append("own").await.unwrap();
+        self.instance.client.flush().await.unwrap();
+        self.log.append("foreign", statement).await;
         // This decision's trial may have to apply the other service's transaction first.
         self.accepts(&book(1)).await;
         self.instance.client.flush().await.unwrap();
+        for event in ["own", "foreign"] {
+            assert_fails(append(event).await, &[event, name]);
+        }
     }
 
     async fn rows(&self, table: &str) -> i64 {
@@ -73,7 +81,7 @@ async fn a_write_to_an_undeclared_table_fails_its_trial<DB: TestDatabase>() {
     let insert = "INSERT INTO notes VALUES (1)";
     shop.refuses(insert, "notes").await;
     assert_eq!(shop.rows("notes").await, 0);
-    shop.applies_twice(insert).await;
+    shop.applies_twice(insert, "notes").await;
     shop.refuses("UPDATE notes SET id = 2", "notes").await;
     shop.refuses("DELETE FROM notes", "notes").await;
     shop.accepts("UPDATE accounts SET cents = (SELECT COUNT(*) FROM notes WHERE id = 1)").await;
@@ -131,7 +139,7 @@ async fn a_generated_key_fails_its_trial<DB: TestDatabase>() {
     // The first key equals the one that a counter would generate.
     shop.accepts("INSERT INTO orders (number, item) VALUES (1, 'tea')").await;
     shop.accepts("INSERT INTO orders VALUES (50, 'tea')").await;
-    shop.applies_twice(ADD_CUSTOMER).await;
+    shop.applies_twice(ADD_CUSTOMER, "customers.id").await;
     shop.accepts("UPDATE customers SET name = 'Bo'").await;
     assert_eq!(shop.rows("customers").await, 2);
 }

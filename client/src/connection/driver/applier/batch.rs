@@ -185,7 +185,7 @@ impl Applier {
         Remedy::choose(failed.event_kind(), value)
     }
 
-    /// Updates the metrics with the batch's result.
+    /// Updates the metrics and the gate with the batch's result.
     fn count(&self, applied: &[Run], failed: bool) {
         let telemetry = &self.shared.telemetry;
         let bytes: usize = applied.iter().map(Run::plain_bytes).sum();
@@ -195,6 +195,8 @@ impl Applier {
         telemetry.add(Count::ApplyFailures, failed.into());
         telemetry.add(Count::Skips, self.callbacks.take_skip_count());
         telemetry.add(Count::SkippedHooks, self.callbacks.take_skipped_hook_count());
+        let faults = self.callbacks.take_apply_faults();
+        faults.into_iter().for_each(|fault| self.shared.gate().add_fault(fault));
         self.telemetry.apply_failures.increment(failed.into());
     }
 

@@ -82,11 +82,11 @@ impl Committed {
     /// Measures how long the call took and returns its permit, unless its caller was told.
     fn count(&mut self, telemetry: &Telemetry, now: Time) -> Option<Taken> {
         let took = match &self.call {
-            Owned::Append(_) => &telemetry.appends,
-            Owned::Context(_) => &telemetry.submissions,
+            Owned::Append(append) => append.is_counted.then_some(&telemetry.appends),
+            Owned::Context(_) => Some(&telemetry.submissions),
         };
         let taken = self.waiter().take_permit();
-        taken.inspect(|_| took.record(now - self.since))
+        taken.inspect(|_| took.iter().for_each(|took| took.record(now - self.since)))
     }
 
     pub(super) fn tell(&mut self) {

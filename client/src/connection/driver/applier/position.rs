@@ -6,7 +6,7 @@ use waltz_protocol::id::Mark;
 use super::{Applier, Feed, Searcher};
 use crate::connection::driver::{Event, in_words};
 use crate::connection::mark_checks::{Access, CheckRequest, Checked};
-use crate::connection::skipped_imports;
+use crate::connection::{skipped_imports, undeclared};
 use crate::values::error::CallbackError;
 use crate::values::stall::{DatabaseWentBack, is_caused_by};
 
@@ -21,6 +21,9 @@ impl Applier {
             {
                 Box::pin(skipped_imports::settle(searcher, &*self.callbacks, self.partition))
                     .await?;
+            }
+            if let Some((events, searcher)) = self.shared.events.get().zip(handle()) {
+                Box::pin(undeclared::check(searcher, events, self.partition)).await?;
             }
             let start = self.callbacks.feed_start(self.partition).await?;
             if let (Some(_), Start::After(mark)) = (self.shared.events.get(), start.start) {

@@ -22,6 +22,7 @@ use crate::connection::driver::execution::Executed;
 use crate::connection::dynamic::{AnyContext, Boxed, Ran};
 use crate::connection::interrupt::Interrupt;
 use crate::connection::shared::Shared;
+use crate::values::gate::Gate;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 use crate::values::trial::{Overloaded, TrialError};
@@ -42,7 +43,7 @@ pub(crate) struct Ticket {
     pub(crate) queued: Time,
     pub(crate) timeout: Option<Duration>,
     /// The declaration that the decision is checked against, if any.
-    pub(crate) events: Option<Events>,
+    pub(crate) gate: Option<Gate>,
     /// Whether it gets a trial of its own.
     pub(crate) is_alone: bool,
     /// Whether its trial takes no further decision, because such a decision has made it run again before.

@@ -35,10 +35,11 @@ use waltz_core::time::Random;
 
 /// The counters as a client has applied the log.
 pub trait Counters: Clone + Send + Sync + 'static {
-    /// What a counter is, 0 at first.
+    /// Reads a counter of a decision's partition, which is 0 at first. A database that can lose what the client has applied
+    /// has to give the builder the mark of that read.
     fn value(
         &self,
-        partition: PartitionId,
+        builder: &mut TransactionBuilder,
         counter: u32,
     ) -> impl Future<Output = Result<u64, CallbackError>> + Send;
 
@@ -166,9 +167,9 @@ impl<C: Counters> TransactionContext for Increment<C> {
     }
 
     async fn execute(&mut self, builder: &mut TransactionBuilder) -> Result<bool, CallbackError> {
-        let Self { load, partition, counter, name } = self;
+        let Self { load, counter, name, .. } = self;
         load.executions.fetch_add(1, Ordering::Relaxed);
-        let value = load.counters.value(*partition, *counter).await? + 1;
+        let value = load.counters.value(builder, *counter).await? + 1;
         // No other run has this lock.
         let lock = u64::from(load.run) << 32 | u64::from(*counter);
         builder.write_lock(PartitionLocalLock::new("waltz-check", lock)).header(load.run);
@@ -196,9 +197,13 @@ impl InMemory {
 }
 
 impl Counters for InMemory {
-    async fn value(&self, partition: PartitionId, counter: u32) -> Result<u64, CallbackError> {
+    async fn value(
+        &self,
+        builder: &mut TransactionBuilder,
+        counter: u32,
+    ) -> Result<u64, CallbackError> {
         let values = self.values.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(values.get(&(partition, counter)).copied().unwrap_or_default())
+        Ok(values.get(&(builder.partition(), counter)).copied().unwrap_or_default())
     }
 }
 

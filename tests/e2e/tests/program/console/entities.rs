@@ -102,7 +102,7 @@ impl Market {
 
     /// Appends a wallet's change as a script would, without the wallet's code.
     async fn append_change(&self, key: &str, data: &str) -> u64 {
-        let request = tagged(data, &format!("wallet={key}")).label("key.0", key);
+        let request = tagged(data, &format!("wallet={key}")).event("wallet").label("key.0", key);
         self.client.append(PartitionId(0), request).await.unwrap().0
     }
 

@@ -153,6 +153,15 @@ fn a_write_needs_the_current_version() {
 }
 
 #[test]
+fn a_proxy_may_weaken_the_etag_and_an_editor_may_add_a_byte_order_mark() {
+    let site = Site::start(1);
+    let weak = format!("W/{}", site.etag("a"));
+    site.append("a", &[("If-Match", &weak)], "\u{feff}{\"changes\": [1]}").of_status(201);
+    site.append("a", &[("If-Match", &weak)], json!({"changes": [1]})).of_status(412);
+    assert_eq!(site.application.count("a"), 6);
+}
+
+#[test]
 fn a_decision_changes_all_of_its_entities_or_none() {
     let site = Site::start(1);
     let decide = |entities: &[Value]| {
@@ -220,6 +229,11 @@ fn a_repeated_name_gets_the_first_answer() {
     assert_refused(&keyed(&site.etag("a"), 2), 400, "same request name");
     let found = get(&site.address, "/v1/partitions/0/requests?name=k1").of_status(200);
     assert_eq!(found["committed"], true);
+
+    let plain = [("Idempotency-Key", "k2")];
+    ask(&site.address, "POST /v1/partitions/0/transactions", &plain, b"note").of_status(201);
+    let reused = site.append("c", &[NEW, plain[0]], json!({"changes": [1]}));
+    assert_refused(&reused, 400, "same request name");
 
     // With the field `request`, only a fingerprint is compared.
     let named = |change: i64, fingerprint: &str| {

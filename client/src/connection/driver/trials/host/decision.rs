@@ -49,7 +49,7 @@ impl TrialHost {
         let mut builder = TransactionBuilder::new(queue.partition, at);
         builder.time_left = ticket.timeout.map(|timeout| (ticket.submitted + timeout).since(now));
         builder.trial = Some(trial.clone());
-        builder.events.clone_from(&ticket.events);
+        builder.gate.clone_from(&ticket.gate);
         let span = tracing::debug_span!(parent: &ticket.span, "waltz.execute", %at);
         let mut execution =
             Running::new(Due { call, context, builder, span, interrupt: evicted.clone() }, now);

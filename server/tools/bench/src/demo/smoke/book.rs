@@ -8,7 +8,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context;
-use waltz_client::{CallbackError, ClientCallbacks, Mark, PartitionId, Transaction, TransactionId};
+use waltz_client::{
+    CallbackError, ClientCallbacks, Mark, PartitionId, Transaction, TransactionBuilder,
+    TransactionId,
+};
 
 use crate::checked::{Counters, Prefix, Step};
 use crate::trial::Contents;
@@ -90,7 +93,12 @@ fn place(partition: PartitionId, counter: u32) -> u64 {
 }
 
 impl Counters for Book {
-    async fn value(&self, partition: PartitionId, counter: u32) -> Result<u64, CallbackError> {
+    async fn value(
+        &self,
+        builder: &mut TransactionBuilder,
+        counter: u32,
+    ) -> Result<u64, CallbackError> {
+        let partition = builder.partition();
         let [value] = self.words(place(partition, counter))?;
         Ok(value)
     }

@@ -13,15 +13,17 @@ final class EntityCalls {
     private final Handle client;
     private final Threads threads;
     private final Deadlocks deadlocks;
+    private final Tracing tracing;
     /** Numbers the types and the decisions. */
     private final AtomicLong numbers = new AtomicLong();
     /** Null until a type is opened. */
     private volatile EntityWorker worker;
 
-    EntityCalls(Handle client, Threads threads, Deadlocks deadlocks) {
+    EntityCalls(Handle client, Threads threads, Deadlocks deadlocks, Tracing tracing) {
         this.client = client;
         this.threads = threads;
         this.deadlocks = deadlocks;
+        this.tracing = tracing;
     }
 
     /** Opens a type, and returns the number by which calls and tasks refer to it. */
@@ -73,8 +75,8 @@ final class EntityCalls {
         Entities<S, ?> handle = entity.handle;
         worker.calls.put(number, call);
         try {
-            await(entity,
-                Request.of("wait_until", handle.number, entity.key(), handle.type.home(entity.key()), number, timeout));
+            String home = handle.type.home(entity.key());
+            await(entity, Request.of("wait_until", handle.number, entity.key(), home, number, timeout, handle.job));
         } finally {
             worker.calls.remove(number);
         }
@@ -135,7 +137,8 @@ final class EntityCalls {
         EntityCall<T> call = new EntityCall<>(entities, request, decision, false);
         Long number = numbers.incrementAndGet();
         Request asked = new Request("decide", 128 + 64 * keys.size()).putNumber(number).put(keys).put(job).put(timeout)
-            .put(request == null ? null : request.name).put(request == null ? null : request.fingerprint);
+            .put(request == null ? null : request.name).put(request == null ? null : request.fingerprint)
+            .put(RunningJobs.handled()).put(tracing.capture());
         worker.calls.put(number, call);
         try {
             if (awaitOutcome(entities, asked) instanceof List<?> earlier) {

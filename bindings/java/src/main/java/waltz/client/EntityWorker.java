@@ -109,8 +109,10 @@ final class EntityWorker implements Runnable {
             case "contents" -> {
                 return StateParts.contents(states.get(subject));
             }
-            case "apply" -> apply((Long) task.get(1), subject, (List<?>) task.get(3), task.get(4),
-                (Long) task.get(5) != 0);
+            case "apply" -> ScopedValue
+                .where(Vault.BEFORE_DECRYPT, () -> entities.ask("before_decrypt", task.get(4) != null))
+                .run(() -> apply((Long) task.get(1), subject, (List<?>) task.get(3), task.get(4),
+                    (Long) task.get(5) != 0));
             // The copy separates the state from a constant that `initial` may return each time.
             case "initial" -> put(subject, type.copy(Objects.requireNonNull(type.initial(), NOT_NULL)));
             case "copy" -> put(subject, type.copy(states.get(task.get(3))));

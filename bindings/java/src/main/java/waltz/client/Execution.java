@@ -37,7 +37,7 @@ final class Execution implements TransactionBuilder {
     }
 
     Execution(int partition, long mark, Handle asker, Cancellation cancellation) {
-        this(partition, mark, asker, new Snapshots(cancellation));
+        this(partition, mark, asker, new Snapshots(cancellation, null, null, asker));
     }
 
     Execution(int partition, long mark, Handle asker, Snapshots snapshots) {

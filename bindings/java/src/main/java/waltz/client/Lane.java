@@ -8,6 +8,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 /** One thread that runs the callbacks of some partitions, in order. */
 final class Lane {
     private final Threads.Pool thread;
+    private final Runnable beforeDecrypt;
     /** How many queued or running tasks the native client is waiting for. */
     private final AtomicInteger unanswered = new AtomicInteger();
 
@@ -17,8 +18,9 @@ final class Lane {
     private boolean hasDeadlocked;
     private boolean refusesAppends;
 
-    Lane(Threads.Pool thread) {
+    Lane(Threads.Pool thread, Runnable beforeDecrypt) {
         this.thread = thread;
+        this.beforeDecrypt = beforeDecrypt;
     }
 
     /** The lane that serves a partition. */
@@ -39,7 +41,7 @@ final class Lane {
     void ask(Runnable task) {
         unanswered.incrementAndGet();
         thread.execute(() -> {
-            Threads.tell(task);
+            ScopedValue.where(Vault.BEFORE_DECRYPT, beforeDecrypt).run(() -> Threads.tell(task));
             unanswered.decrementAndGet();
         });
     }

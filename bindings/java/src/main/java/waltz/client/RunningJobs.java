@@ -8,6 +8,9 @@ final class RunningJobs {
     /** Each attempt has its own {@link Transaction} object, so no two attempts are equal. */
     private static final Map<Job, Attempt> ATTEMPTS = new ConcurrentHashMap<>();
 
+    /** The native job whose handler this thread is running, for the native library's rules about writes. */
+    static final ScopedValue<Handle> HANDLED = ScopedValue.newInstance();
+
     private RunningJobs() {
     }
 
@@ -44,6 +47,11 @@ final class RunningJobs {
         Attempt attempt = new Attempt(handle, change);
         ATTEMPTS.put(job, attempt);
         return attempt;
+    }
+
+    /** Returns null outside of a handler. */
+    static Handle handled() {
+        return HANDLED.isBound() ? HANDLED.get() : null;
     }
 
     static void remove(Job job) {

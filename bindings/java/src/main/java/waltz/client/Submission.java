@@ -198,7 +198,7 @@ final class Submission {
             if (step.get(0).equals("execute")) {
                 Handle asker = (Handle) step.get(1);
                 Snapshots snapshots = new Snapshots(cancellation, Lease.find(step.size() > 3 ? step.get(3) : null),
-                    new PoolWait(timeout, submittedAt, queuedNanos), kind == Kind.FINAL_DECISION ? null : asker);
+                    new PoolWait(timeout, submittedAt, queuedNanos), asker);
                 execute(asker, new Execution(partition, (Long) step.get(2), asker, snapshots));
             } else {
                 Threads.tell(code::conflicted);

@@ -72,7 +72,7 @@ final class Submissions implements Runnable {
         Map<String, String> trace = tracing.capture();
         boolean isContext = kind == Kind.CONTEXT;
         Handle submitted = (Handle) target.ask("submit", partition, limits.timeout(), limits.retries(),
-            isContext ? number : null, isContext ? orderKey() : null);
+            isContext ? number : null, isContext ? orderKey() : null, RunningJobs.handled());
         // A job's final decision commits at most once, so repeating it would show races that can't happen.
         if (checks != null && kind != Kind.FINAL_DECISION) {
             checks.record(submitted, code);

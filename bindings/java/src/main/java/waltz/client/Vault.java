@@ -15,6 +15,9 @@ public class Vault {
     /** The event that {@link #erase} appends to every partition. Its data is the person's id. */
     public static final String ERASED = "waltz-erased";
 
+    /** Lets the database or the entity whose {@code apply} this thread is running refuse decrypted values. */
+    static final ScopedValue<Runnable> BEFORE_DECRYPT = ScopedValue.newInstance();
+
     private final Supplier<WaltzClient> client;
     private final VaultKeyStore keys;
 
@@ -47,11 +50,13 @@ public class Vault {
      * @throws IllegalArgumentException if the text was changed, or the key store has lost the key
      */
     public Optional<byte[]> decrypt(String encrypted) {
+        BEFORE_DECRYPT.orElse(() -> { }).run();
         return Optional.ofNullable((byte[]) call("decrypt", encrypted));
     }
 
     /** Like {@link #decrypt} for each text, with one lookup for each 1,000. The result of a null is empty. */
     public List<Optional<byte[]>> decryptMany(List<String> encrypted) {
+        BEFORE_DECRYPT.orElse(() -> { }).run();
         return callMany("decrypt_many", encrypted).stream().map(value -> Optional.ofNullable((byte[]) value)).toList();
     }
 

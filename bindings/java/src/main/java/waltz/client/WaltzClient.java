@@ -95,7 +95,8 @@ public class WaltzClient implements AutoCloseable {
         Threads.Pool executions =
             hasTrials ? threads.growingPool("waltz-decisions") : threads.pool("waltz-decisions", deciders);
         Threads.Pool results = threads.pool("waltz-results", deciders);
-        List<Lane> lanes = Stream.generate(() -> new Lane(threads.pool("waltz-callbacks", 1))).limit(appliers).toList();
+        List<Lane> lanes = Stream.generate(() -> new Lane(threads.pool("waltz-callbacks", 1), this::beforeDecrypt))
+            .limit(appliers).toList();
         deadlocks = new Deadlocks(callbacks == null ? List.of() : lanes, executions, results);
         tracing = config.tracing();
         List<String> kinds =
@@ -106,7 +107,7 @@ public class WaltzClient implements AutoCloseable {
         submissions = new Submissions(client, executions, results, deadlocks, tracing, threads.cancellation(), checks);
         decisions = new Decisions(submissions);
         contexts = new Contexts(submissions, room);
-        entityCalls = new EntityCalls(client, threads, deadlocks);
+        entityCalls = new EntityCalls(client, threads, deadlocks, tracing);
         // Only JDBC callbacks have a stored mark to read. The answer for all others needs no thread.
         Executor markReaders =
             callbacks instanceof AbstractClientCallbacksForJDBC ? threads.pool("waltz-marks", appliers) : Threads::tell;
@@ -203,6 +204,9 @@ public class WaltzClient implements AutoCloseable {
      */
     public CompletableFuture<Long> append(int partitionId, CallLimits limits, Draft draft) {
         deadlocks.checkAppend(partitionId);
+        if (RunningJobs.handled() instanceof Handle job) {
+            job.ask("before_append");
+        }
         return appends.start(client, draft.toAppend(partitionId, limits, tracing.capture()), partitionId);
     }
 
@@ -441,6 +445,10 @@ public class WaltzClient implements AutoCloseable {
     /** Returns a vault that keeps its keys in a store, and its erasures in this client's log. */
     public Vault vault(VaultKeyStore keys) {
         return new Vault(() -> this, keys);
+    }
+
+    private void beforeDecrypt() {
+        client.ask("before_decrypt");
     }
 
     Handle beginVaultCall(Request request) {

@@ -174,10 +174,10 @@ public final class Worker implements AutoCloseable {
         Job job = chosen.job();
         RunningJobs.Attempt attempt = RunningJobs.add(job, asker, chosen.change());
         try {
-            result.snapshots.around(() -> {
+            ScopedValue.where(RunningJobs.HANDLED, asker).call(() -> result.snapshots.around(() -> {
                 handler.handle(job, result);
                 return null;
-            });
+            }));
             Decision<?> finalDecision = attempt.endHandler();
             boolean hasResult = result.end();
             if (finalDecision == null) {

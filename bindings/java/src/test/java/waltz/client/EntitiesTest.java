@@ -94,7 +94,8 @@ class EntitiesTest extends OnCluster {
     @Test
     void anUnreadableTransactionIsRepaired() {
         lists.decide("a", add("1"));
-        Draft spelled = new Draft("two").appendLock(new PartitionLocalLock("numbers", "a")).label("key.0", "a");
+        Draft spelled = new Draft("two").appendLock(new PartitionLocalLock("numbers", "a"))
+            .event("numbers").label("key.0", "a");
         long id = client.append(0, spelled).join();
         var fresh = client.entities(new Numbers(), 1);
         assertEquals(id, assertThrows(UnreadableException.class, () -> fresh.read("a")).transactionId);

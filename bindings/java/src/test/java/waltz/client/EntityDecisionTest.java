@@ -191,11 +191,10 @@ class EntityDecisionTest extends OnCluster {
     @Test
     void namedDecisionsWithTimersShareRounds() throws Exception {
         add(wallets, "a", 1);
-        double before = metric(client, "waltz_client_commits_total");
         inOneQueue(wallets, 40, number -> client.decide(List.of(wallets.entity("a")), NamedRequest.of("r" + number),
             context -> context.change(wallets.entity("a"), "1").attachments()
                 .followedBy(new JobTimer("remind", "t" + number).after(Duration.ofHours(1), new byte[0]))));
-        double appends = metric(client, "waltz_client_commits_total") - before;
+        long appends = find("waltz-timer").stream().filter(timer -> !timer.groupContinues()).count();
         assertTrue(appends >= 1 && appends <= 10, appends + " appends");
         assertEquals(List.of(41L, 40), List.of(wallets.read("a"), find("waltz-timer").size()));
     }

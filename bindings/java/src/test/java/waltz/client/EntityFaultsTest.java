@@ -66,7 +66,7 @@ class EntityFaultsTest extends OnCluster {
         assertTrue(refusal.getMessage().contains("StackOverflowError"), refusal.getMessage());
         assertEquals(1, fragile.read("ada"));
 
-        long id = client.append(0, new Draft("12").appendLock(ADA).label("key.0", "ada")).join();
+        long id = client.append(0, new Draft("12").appendLock(ADA).event("wallet").label("key.0", "ada")).join();
         assertEquals(id, assertThrows(UnreadableException.class, () -> fragile.read("ada")).transactionId);
         fragile.repair("ada", id, List.of("11"), "13 can't be copied");
         assertEquals(12, fragile.read("ada"));

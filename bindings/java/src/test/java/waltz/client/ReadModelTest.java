@@ -73,7 +73,8 @@ class ReadModelTest extends OnCluster {
     }
 
     private long appendAsOtherProgram(int partition, String change) {
-        Draft draft = new Draft(change).appendLock(new PartitionLocalLock("account", "a")).label("key.0", "a");
+        Draft draft = new Draft(change).appendLock(new PartitionLocalLock("account", "a"))
+            .event("account").label("key.0", "a");
         return client.append(partition, draft).join();
     }
 

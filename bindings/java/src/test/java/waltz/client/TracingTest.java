@@ -60,6 +60,16 @@ class TracingTest extends OnCluster {
     }
 
     @Test
+    void aChangeOfAnEntityHasItsCallersContext() {
+        try (WaltzClient service = new WaltzClient(cluster.config().withTracing(tracing))) {
+            current.set("request");
+            Sums.add(service.entities(new Sums("sum"), 1), "a", 1);
+        }
+        Transaction change = client.history(0, -1, new Match(List.of("sum"), List.of())).transactions().getFirst();
+        assertEquals("request", change.getLabels().get(TRACEPARENT));
+    }
+
+    @Test
     void theApplicationsOwnTraceLabelsWin() {
         try (WaltzClient service = new WaltzClient(cluster.config().withTracing(tracing))) {
             current.set("captured");

@@ -92,7 +92,8 @@ class TypedEntityTest extends OnCluster {
     }
 
     private long appendAsOtherProgram(String key, String json) {
-        Draft draft = new Draft(json).appendLock(new PartitionLocalLock("wallet", key)).label("key.0", key);
+        Draft draft = new Draft(json).appendLock(new PartitionLocalLock("wallet", key))
+            .event("wallet").label("key.0", key);
         return client.append(0, draft).join();
     }
 

@@ -42,6 +42,7 @@ import waltz.client.JobTimer;
 import waltz.client.PartitionLocalLock;
 import waltz.client.Serializer;
 import waltz.client.TestCluster;
+import waltz.client.TransactionBuilder;
 import waltz.client.WaltzClient;
 import waltz.client.WaltzClientConfig;
 import waltz.spring.test.WithTestCluster;
@@ -67,6 +68,18 @@ class JdbcDefaultsTest {
             if (job.key().equals("ada")) {
                 throw new IllegalStateException("550 no such user ada@example.com");
             }
+        }
+    }
+
+    record Careless(JdbcTemplate jdbc, WaltzTemplate waltz) {
+        @WaltzWorker(name = "count", events = "placed")
+        void countWithoutLock(TransactionBuilder result) {
+            result.set(new Draft(jdbc.queryForObject("SELECT count(*) FROM note", String.class)).event("noted"));
+        }
+
+        @WaltzWorker(name = "repeat", events = "placed", readsRows = false)
+        void appendWithoutName() {
+            waltz.append(0, new Draft("again").event("noted"));
         }
     }
 
@@ -123,6 +136,18 @@ class JdbcDefaultsTest {
         waltz.append(0, locking(new PartitionLocalLock("seat", 7)).at(-1));
         assertThrows(ConflictException.class,
             () -> waltz.append(0, locking(new PartitionLocalLock("seat", "7")).at(-1)));
+    }
+
+    @Test
+    void theTemplateAndWorkerMethodsPassTheGate() {
+        WaltzTemplate waltz = templateOf(start("noted", Careless.class));
+        assertFails("ntoed:ignored", () -> waltz.append(0, new Draft("").event("ntoed")));
+        append("placed", "");
+        List<FailedJob> failed = waltz.client().waitForJobs(MINUTE, JobFailures.RETURN);
+        Map<String, String> reasons = Map.of("count", "no read or write lock", "repeat", "within(job)");
+        assertEquals(2, failed.size());
+        failed.forEach(job -> assertTrue(job.parked() && job.error().contains(reasons.get(job.worker())), job::error));
+        assertEquals(List.of(), notes());
     }
 
     @Test

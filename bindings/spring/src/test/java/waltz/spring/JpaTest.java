@@ -305,7 +305,7 @@ class JpaTest extends OnApplication {
             .anyMatch(gauge -> gauge.value() == id + 1));
         until(() -> registry.find("waltz.client.submission.duration").functionTimers().stream()
             .anyMatch(timer -> timer.totalTime(TimeUnit.SECONDS) > 0));
-        assertTrue(registry.get("waltz.client.commits").functionCounter().count() > 0);
+        assertTrue(registry.get("waltz.client.commits").tag("kind", "submission").functionCounter().count() > 0);
         // The proxy around the pool does not hide it from Spring Boot's own metrics.
         String pool = context.getBean(HikariDataSource.class).getPoolName();
         assertEquals(POOL_SIZE, registry.get("hikaricp.connections.max").tag("pool", pool).gauge().value());

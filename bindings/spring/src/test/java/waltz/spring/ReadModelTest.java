@@ -133,7 +133,7 @@ class ReadModelTest {
         assertEquals(100, deposit("ada", 100));
         Entities<Long, Long> accounts = waltz.entities(new Account(), 4);
         Draft mistake = new Draft("{cents: 20}").appendLock(new PartitionLocalLock("account", "ada"));
-        long id = waltz.append(accounts.partition("ada"), mistake.label("key.0", "ada"));
+        long id = waltz.append(accounts.partition("ada"), mistake.event("account").label("key.0", "ada"));
         accounts.repair("ada", id, List.of(20L), "a typo");
         assertEquals(123, deposit("ada", 3));
 

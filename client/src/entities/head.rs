@@ -1,9 +1,6 @@
 //! Reads the end of an entity's history: its version, its open claims, and a transaction that blocks it.
 
-use bytes::Bytes;
-use serde::de::IgnoredAny;
-use waltz_entities::Claims;
-use waltz_protocol::id::{ClientId, Mark, PartitionId, TransactionId};
+use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
@@ -12,6 +9,7 @@ use super::walk::Walk;
 use crate::connection::client::Client;
 use crate::entities::cursor::{Advance, Cursor};
 use crate::entities::format::{Name, Rule};
+use crate::entities::model::fault_of;
 use crate::values::error::FeedError;
 
 /// How many of an entity's newest transactions are searched for claims and obstacles. Older claims are not respected.
@@ -25,9 +23,8 @@ const VERSION_WINDOW: usize = 3;
 pub(super) struct Head {
     /// The newest transaction that changes, repairs or blocks the entity.
     pub(super) version: Mark,
-    /// The client that has appended that transaction.
-    pub(super) author: Option<ClientId>,
-    pub(super) claims: Claims,
+    /// It stands at the newest transaction that has changed the entity's lock, and has the claims.
+    pub(super) cursor: Cursor,
     /// A transaction near the end that blocks the entity, with [`blocking`]'s text.
     pub(super) obstacle: Option<(TransactionId, String)>,
     /// Set if the search for the version has ended at a trimmed part.
@@ -89,12 +86,13 @@ impl Head {
         let mut cursor = Cursor::default();
         cursor.restart(name, &window);
         let advance = cursor.advance(name, &window, rule, false, Planted::NONE);
+        let version = newest.map_or(Mark::NONE, |(id, _)| id.mark());
+        (cursor.version, cursor.author) = (version, newest.map(|(_, author)| author));
         let is_uncertain = newest.is_none() && walk.trimmed > Mark::NONE;
         let trimmed = FeedError::Trimmed { partition, client: Mark::NONE, start: walk.trimmed };
         Ok(Self {
-            version: newest.map_or(Mark::NONE, |(id, _)| id.mark()),
-            author: newest.map(|(_, author)| author),
-            claims: cursor.claims,
+            version,
+            cursor,
             obstacle: blocking(&advance),
             trimmed: is_uncertain.then_some(trimmed),
         })
@@ -113,11 +111,4 @@ pub(super) fn blocking(advance: &Advance) -> Option<(TransactionId, String)> {
         .find_map(|(change, id)| Some((*id, format!("it is not JSON: {}", fault_of(change)?))));
     let (id, reason) = not_json.or_else(|| advance.obstacle.clone())?;
     Some((id, format!("{reason}; an admin can skip or replace it with `waltz entity repair`")))
-}
-
-fn fault_of(change: &Bytes) -> Option<String> {
-    match str::from_utf8(change) {
-        Ok(text) => serde_json::from_str::<IgnoredAny>(text).err().map(|error| error.to_string()),
-        Err(error) => Some(error.to_string()),
-    }
 }

@@ -4,13 +4,15 @@ use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::query::Query;
 use waltz_protocol::search::Order;
 
-use super::MAX_PAGE;
 use crate::connection::client::Client;
 use crate::entities::format::{Name, Rule};
 use crate::entities::registration::read_rule;
 use crate::reading::history::HistoryOptions;
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
+
+/// The most transactions that one search asks for.
+const LONGEST_STEP: usize = 1000;
 
 /// A search of a range of committed transactions. It skips what neither the log nor its archive has.
 pub(super) struct Walk<'a> {
@@ -61,7 +63,7 @@ impl<'a> Walk<'a> {
                         Order::NewestFirst => (self.after, page.after),
                     };
                     self.found = page.transactions.into_iter();
-                    self.step = MAX_PAGE.min(2 * self.step);
+                    self.step = LONGEST_STEP.min(2 * self.step);
                 }
             }
         }
