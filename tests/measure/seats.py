@@ -68,7 +68,9 @@ class Shop:
         for seat in range(1, presold + 1):
             order = next(self._numbers)
             for change in {"Reserved": [order, f"customer {order}", seat]}, {"Moved": [order, "Sold"]}:
-                draft = waltz.Draft(json.dumps(change), event="show", append_locks=[waltz.Lock("show", show)], labels={"key.0": show})
+                draft = waltz.Draft(
+                    json.dumps(change), event="show", append_locks=[waltz.Lock("show", show)], labels={"key.0": show}
+                )
                 appends.append(self._client.append_nowait(partition, draft))
         for append in appends:
             append.result()

@@ -292,22 +292,23 @@ impl Job {
         Ok(self.listed.get_or_init(|| self.jobs.list(staging)).number)
     }
 
-    /// Takes the index and key of each subscribed change, and the index and stored name of each other one. Returns the
-    /// index and id of the change that this attempt is for, or nothing.
-    fn choose_change(&self, mut given: Arguments) -> Result<Value, Fault> {
-        let mut take_changes = || {
-            given.each("changes", |it| {
-                let mut change = it.pair("a change")?;
-                Ok((change.number("an index")?, change.text("a key or name")?))
-            })
-        };
-        let (subscribed, others) = (take_changes()?, take_changes()?);
+    /// The next change that the binding has to decode, or nothing.
+    fn next_change(&self) -> Result<Value, Fault> {
+        self.while_running(|job| job.next_change().into())
+    }
+
+    /// Takes the stored name of that change, or nothing if it is subscribed. Returns the next change.
+    fn classify_change(&self, mut given: Arguments) -> Result<Value, Fault> {
+        let name = given.optional(|it| it.text("the name of a change"))?;
+        locked(&self.inner).as_mut().ok_or_else(has_ended)?.classify_change(name);
+        self.next_change()
+    }
+
+    /// Returns the id and key of the job for the first subscribed change, or nothing if the attempt has none.
+    fn choose_change(&self) -> Result<Value, Fault> {
         let mut job = locked(&self.inner);
         let job = job.as_mut().ok_or_else(has_ended)?;
-        Ok(job
-            .choose_change(&subscribed, &others)
-            .map(|index| list![index as u64, job.id()])
-            .into())
+        Ok(job.choose_change().then(|| list![job.id(), job.key().map(String::from)]).into())
     }
 
     fn while_running<T>(&self, work: impl FnOnce(&workers::Job) -> T) -> Result<T, Fault> {
@@ -343,7 +344,9 @@ impl Target for Job {
                     ));
                 }
                 "number" => return self.number().map(Call::answer),
-                "choose_change" => return self.choose_change(given).map(Call::answer),
+                "next_change" => return self.next_change().map(Call::answer),
+                "classify_change" => return self.classify_change(given).map(Call::answer),
+                "choose_change" => return self.choose_change().map(Call::answer),
                 "decision_timeout" => {
                     let timeout = self.while_running(workers::Job::decision_timeout)?;
                     return Ok(Call::answer(timeout.as_micros() as u64));

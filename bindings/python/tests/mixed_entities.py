@@ -364,7 +364,9 @@ def check(stack: contextlib.ExitStack, old_program: str, previous: str, program:
         for turn in range(8):
             expected.append(len(expected))
             assert instances[turn % 2].call("add", expected[-1]) == expected
-        id = client.append(0, "{seat: 0}", event="account", append_locks=[waltz.Lock("account", "a")], labels={"key.0": "a"})
+        id = client.append(
+            0, "{seat: 0}", event="account", append_locks=[waltz.Lock("account", "a")], labels={"key.0": "a"}
+        )
         expected.append(len(expected))
         assert instances[deployment % 2].call("repair", id, expected[-1]) == expected
         client.flush()

@@ -165,7 +165,9 @@ class Service:
     def repair(self) -> None:
         key = self.draws.choice(KEYS)
         numbers = [self.draws.randrange(20) for _ in range(self.draws.randrange(3))]
-        id = self.client.append(0, '{"numbr": 1}', event="drawn", append_locks=[waltz.Lock("drawn", key)], labels={"key.0": key})
+        id = self.client.append(
+            0, '{"numbr": 1}', event="drawn", append_locks=[waltz.Lock("drawn", key)], labels={"key.0": key}
+        )
         self.draws.choice(self.instances).repair(key, id, [{"number": it} for it in numbers], reason="a typo")
         self.histories[key] += numbers
 

@@ -108,7 +108,11 @@ def test_a_job_checks_out_exactly_once(client, market):
         jobs.append(job)
         if len(jobs) == 1:
             client.append(
-                0, '{"cents": 100}', event="wallet", append_locks=[waltz.Lock("wallet", "seller")], labels={"key.0": "seller"}
+                0,
+                '{"cents": 100}',
+                event="wallet",
+                append_locks=[waltz.Lock("wallet", "seller")],
+                labels={"key.0": "seller"},
             )
 
     client.append(0, "", event="ordered")

@@ -119,7 +119,8 @@ def test_repair_cures_a_committed_change_that_is_too_deep(client, change):
     cached = client.entities(Nest, 1)
     cached.decide("a", lambda _: ([1], None))
     _, id, _ = (
-        client.append(0, it, event="nest", append_locks=[waltz.Lock("nest", "a")], labels={"key.0": "a"}) for it in ("1", change, "1")
+        client.append(0, it, event="nest", append_locks=[waltz.Lock("nest", "a")], labels={"key.0": "a"})
+        for it in ("1", change, "1")
     )
     for nests in cached, client.entities(Nest, 1):
         with pytest.raises(waltz.Unreadable) as blocked:

@@ -10,11 +10,9 @@ use std::time::Duration;
 use waltz_core_client::{ERASURE, Events, REPAIR};
 use waltz_protocol::cluster::{ENTITY_HOLD, ERASURE_CONSUMER};
 use waltz_protocol::id::PartitionId;
-use waltz_protocol::query::Query;
 
 use crate::connection::client::Client;
 use crate::connection::dynamic::Done;
-use crate::reading::history::HistoryOptions;
 
 /// A feed must not depend on another partition, so it waits only this long for the answer about a consumer.
 const CONSUMER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,9 +33,7 @@ pub(crate) async fn check(client: Client, events: &Events, partition: PartitionI
         if !matches!(held, Ok(Some(Ok(Some(_))))) {
             continue;
         }
-        let options = HistoryOptions::new().without_archive();
-        let options = if event == ERASURE { options.limit(1) } else { options };
-        match client.retained_history(partition, &Query::new().event(event), options).await {
+        match client.retained_events(partition, event, (event == ERASURE).then_some(1)).await {
             Ok(found) => found
                 .transactions
                 .iter()

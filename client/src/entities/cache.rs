@@ -21,6 +21,30 @@ struct State {
     order: VecDeque<String>,
 }
 
+/// An eviction gives up after so many entities that are in use. The cache then exceeds its capacity for a while.
+const MOST_IN_USE: usize = 8;
+
+impl State {
+    /// Makes room for one entity. Returns how many it has examined, which is constant on average.
+    fn evict(&mut self, capacity: usize) -> usize {
+        let Self { slots, order } = self;
+        let (mut examined, mut in_use) = (0, 0);
+        while in_use < MOST_IN_USE
+            && let Some(oldest) = order.pop_front_if(|_| slots.len() >= capacity)
+        {
+            let (slot, is_used) = slots.get_mut(&oldest).expect("each queued key has a slot");
+            let is_in_use = Arc::strong_count(slot) > 1;
+            examined += 1;
+            in_use += usize::from(is_in_use);
+            match std::mem::take(is_used) || is_in_use {
+                true => order.push_back(oldest),
+                false => drop(slots.remove(&oldest)),
+            }
+        }
+        examined
+    }
+}
+
 /// Numbers the caches of one client.
 #[derive(Default)]
 struct Caches(AtomicU64);
@@ -55,22 +79,33 @@ impl Cache {
 
     /// Returns an entity's slot. Creating a slot in a full cache evicts another.
     fn slot(&self, key: &str) -> EntitySlot {
-        let State { slots, order } = &mut *self.state();
-        if let Some((slot, is_used)) = slots.get_mut(key) {
+        let state = &mut *self.state();
+        if let Some((slot, is_used)) = state.slots.get_mut(key) {
             *is_used = true;
             return slot.clone();
         }
-        for _ in 0..2 * order.len() {
-            let Some(oldest) = order.pop_front_if(|_| slots.len() >= self.capacity) else { break };
-            let (slot, is_used) = slots.get_mut(&oldest).expect("each queued key has a slot");
-            match std::mem::take(is_used) || Arc::strong_count(slot) > 1 {
-                true => order.push_back(oldest),
-                false => drop(slots.remove(&oldest)),
-            }
-        }
+        state.evict(self.capacity);
+        let State { slots, order } = state;
         let slot = EntitySlot::default();
         slots.insert(key.to_owned(), (slot.clone(), false));
         order.push_back(key.to_owned());
         slot
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_eviction_examines_few_entities_however_many_are_in_use() {
+        let state = State { slots: HashMap::new(), order: VecDeque::new() };
+        let cache = Cache { capacity: 100, number: 0, state: Mutex::new(state) };
+        let in_use = Vec::from_iter((0..300).map(|key| cache.slot(&key.to_string())));
+        let examined = cache.state().evict(100);
+        assert_eq!((examined, cache.keys().len()), (MOST_IN_USE, 300));
+        drop(in_use);
+        cache.slot("new");
+        assert_eq!(cache.keys().len(), 100);
     }
 }

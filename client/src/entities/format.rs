@@ -55,9 +55,10 @@ use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
 
 use super::error::EntityError;
-use crate::values::batch::{Batch, BatchError};
+use crate::values::batch::{Batch, BatchError, BatchRecord};
 use crate::values::context::AppendRequest;
 use crate::values::error::{CallbackError, FeedError};
+use crate::values::import_labels::IMPORT_LABEL;
 use crate::values::planted::ClientBug;
 use crate::values::transaction::Transaction;
 
@@ -355,10 +356,13 @@ pub(super) fn claimant(claim: &Transaction) -> ClientId {
 
 /// The distinct keys in a transaction's labels whose entities of this kind it changes.
 pub(super) fn changed_keys<'a>(kind: &str, transaction: &'a Transaction) -> Vec<&'a str> {
-    if !may_change(kind, transaction.label(CHANGES)) {
+    if keys(transaction).next().is_none() || !may_change(kind, transaction.label(CHANGES)) {
         return Vec::new();
     }
-    let is_changed = |key: &&str| transaction.matches(&Query::new().lock(lock_of(kind, key)));
+    let locks = transaction.raw().locks().filter(|(how, _)| how.changes());
+    let mut locks = Vec::from_iter(locks.map(|(_, lock)| lock));
+    locks.sort_unstable();
+    let is_changed = |key: &&str| locks.binary_search(&Name { kind, key }.lock()).is_ok();
     let mut changed: Vec<_> = keys(transaction).map(|(_, key)| key).filter(is_changed).collect();
     changed.sort_unstable();
     changed.dedup();
@@ -398,8 +402,12 @@ pub(super) fn unnamed_locks(
     let has_changes = !matches!(transaction.event(), Some(CLAIM | REPAIR | SNAPSHOT | LAYOUT))
         && kinds.iter().any(|kind| may_change(kind, transaction.label(CHANGES)));
     let locks = transaction.locks();
-    let unnamed =
-        locks.iter().filter(|(how, lock)| has_changes && how.changes() && !named.contains(lock));
+    // All rows of an import share its lock, so a search for that would read them all. The last lock is the row's.
+    let import = transaction.import_id().map(|id| LockId::keyed(IMPORT_LABEL, id.as_bytes()));
+    let own = &locks[..locks.len() - usize::from(import.is_some())];
+    let unnamed = own.iter().filter(|(how, lock)| {
+        has_changes && how.changes() && !named.contains(lock) && Some(*lock) != import
+    });
     let unnamed = Vec::from_iter(unnamed.map(|(_, lock)| *lock));
     // A named decision has such a lock. But an entity without a label gets only the records with the index of its lock.
     let is_named =
@@ -438,6 +446,26 @@ pub async fn keyed_changes(
         return Ok(Vec::new());
     }
     let loaded = transaction.load().await.map_err(|error| FeedError::Failed(error.to_string()))?;
+    if loaded.event() == Some(kind)
+        && let Ok(records) = Batch::read(&loaded.data_at_hand())
+    {
+        // This gives what `Name::entry` gives for each key, without reading the batch once for each.
+        let locks = loaded.raw().exact_locks().filter(|(how, _)| how.changes());
+        let mut locks = Vec::from_iter(locks.map(|(_, lock)| lock));
+        locks.sort_unstable_by_key(|lock| lock.id());
+        let is_changed = |key: &str| {
+            let own = lock_of(kind, key);
+            let later = locks[locks.partition_point(|it| it.id() < own.id())..].iter();
+            later.take_while(|it| it.id() == own.id()).any(|it| it.has_key_of(own))
+        };
+        let owners = BTreeSet::from_iter(keys(&loaded).filter(|(_, key)| is_changed(key)));
+        let mut all = Vec::with_capacity(records.len());
+        for BatchRecord { header, data } in records {
+            let own = owners.range((header, "")..).take_while(|(its, _)| *its == header);
+            all.extend(own.map(|(_, key)| ((*key).to_owned(), data.clone())));
+        }
+        return Ok(all);
+    }
     let mut all = Vec::new();
     for key in changed {
         let entry = Name { kind, key }.entry(&loaded, Planted::NONE);

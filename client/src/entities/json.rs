@@ -26,6 +26,18 @@ pub(super) enum Shape<'a> {
     Object(Vec<(Cow<'a, str>, Node<'a>)>),
 }
 
+/// Returns the `X` of a change `"X"` or `{"X":…}`. In `{"type":"X"}` either may be the name, so that gives `None`.
+#[cfg(feature = "workers")]
+pub(crate) fn evident_name(json: &[u8]) -> Option<String> {
+    match &Node::parse(json).ok()?.shape {
+        Shape::Text(name) => Some(name.to_string()),
+        Shape::Object(members) if let [(name, fields)] = &members[..] => {
+            (!matches!(fields.shape, Shape::Text(_))).then(|| name.to_string())
+        }
+        _ => None,
+    }
+}
+
 impl<'a> Node<'a> {
     /// Fails if [`check`] does.
     pub(super) fn parse(json: &'a [u8]) -> Result<Self, String> {

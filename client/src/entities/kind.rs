@@ -6,6 +6,7 @@ use waltz_protocol::planted::Planted;
 
 use super::format::Name;
 use super::model::Model;
+use super::refusals::Refusals;
 use crate::connection::client::Client;
 
 #[derive(Clone)]
@@ -24,6 +25,7 @@ pub(super) struct Kind {
     pub(super) has_read_model: bool,
     /// `false` for the entities of `codeless.rs`.
     pub(super) has_code: bool,
+    pub(super) refusals: Arc<Refusals>,
 }
 
 impl Kind {
@@ -37,6 +39,7 @@ impl Kind {
             partitions,
             planted: Planted::NONE,
             has_code: true,
+            refusals: Arc::default(),
         }
     }
 

@@ -17,6 +17,7 @@ use super::kind::Kind;
 use super::layout::RecordedLayout;
 use super::model::{Rejected, State};
 use super::placement::{Access, Placement};
+use super::refusals::Refusal;
 use super::registration::{read_rule, rule_for};
 use super::snapshots::{Restored, Snapshots};
 use crate::connection::watches::{Changed, FeedPlace, Watch};
@@ -125,6 +126,9 @@ impl Known {
         loop {
             if self.state.is_none() {
                 self.start(kind, snapshots).await?;
+                if let Some(refusal) = kind.refusals.take(&self.key) {
+                    Box::pin(self.repeat(kind, refusal)).await?;
+                }
                 end = None;
             }
             let page = self.cursor.history_options().partial().after(self.cursor.mark);
@@ -164,6 +168,25 @@ impl Known {
             self.state = Some(kind.model.initial().await?);
         }
         Ok(())
+    }
+
+    /// Fails like an earlier load, unless the change that stopped it may be out of the way.
+    async fn repeat(&self, kind: &Kind, refusal: Refusal) -> Result<(), EntityError> {
+        let Refusal { log, partition, id, .. } = refusal;
+        if (log, partition) != (self.cursor.log, self.partition) || self.cursor.mark.includes(id) {
+            return Ok(());
+        }
+        let options = self.cursor.history_options().after(refusal.searched).limit(1);
+        match kind.client.history_with(partition, &kind.name(&self.key).repairs(), options).await {
+            Ok(repairs) if repairs.transactions.is_empty() => {
+                let reason = refusal.reason.clone();
+                let refusal = Refusal { searched: repairs.newest, ..refusal };
+                kind.refusals.insert(self.key.clone(), refusal);
+                Err(EntityError::Unreadable { partition, id, reason })
+            }
+            // The load meets an error again, if it matters.
+            _ => Ok(()),
+        }
     }
 
     /// Skips a trimmed part of the history with a snapshot that is otherwise ignored. Returns `false` if there is none.
@@ -210,6 +233,9 @@ impl Known {
             self.cursor.advance(name, transactions, rule, kind.has_read_model, kind.planted);
         self.placement.has_changes |= !changes.is_empty();
         let rejected = self.apply_changes(kind, &changes, &origins).await?;
+        // Unlike decoding, `apply` may fail for a passing reason.
+        let is_lasting = rejected.as_ref().is_some_and(|(_, it)| !it.was_decoded);
+        let rejected = rejected.map(|(id, it)| (id, it.reason));
         let Some((id, reason)) = rejected.or(obstacle) else { return Ok(()) };
         let name = kind.name(&self.key);
         self.state = None;
@@ -220,10 +246,16 @@ impl Known {
             self.cursor.history_options(),
         ))
         .await?;
-        match self.cursor.restart(name, &repairs.transactions) {
-            true => Ok(()),
-            false => Err(EntityError::Unreadable { partition: self.partition, id, reason }),
+        let (log, partition) = (self.cursor.log, self.partition);
+        if self.cursor.restart(name, &repairs.transactions) {
+            return Ok(());
         }
+        if is_lasting {
+            let refusal =
+                Refusal { log, partition, id, reason: reason.clone(), searched: repairs.newest };
+            kind.refusals.insert(self.key.clone(), refusal);
+        }
+        Err(EntityError::Unreadable { partition, id, reason })
     }
 
     /// Returns the transaction of the first change that is rejected, and why. Changes are decoded strictly first, so the
@@ -233,7 +265,7 @@ impl Known {
         kind: &Kind,
         changes: &[Bytes],
         origins: &[TransactionId],
-    ) -> Result<Option<(TransactionId, String)>, EntityError> {
+    ) -> Result<Option<(TransactionId, Rejected)>, EntityError> {
         let mut is_strict = !kind.planted.has(ClientBug::EntityAppliesInPart);
         let (mut start, mut end) = (0, changes.len());
         while start < end {
@@ -254,7 +286,7 @@ impl Known {
                 is_strict = false;
             }
             if start == end {
-                return Ok(Some((origins[start], reason)));
+                return Ok(Some((origins[start], Rejected { index, reason, was_decoded })));
             }
         }
         Ok(None)

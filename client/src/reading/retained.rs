@@ -9,6 +9,18 @@ use crate::reading::search::History;
 use crate::values::error::FeedError;
 
 impl Client {
+    /// The oldest transactions with an event that the log itself still has, up to a limit if there is one.
+    pub(crate) async fn retained_events(
+        &self,
+        partition: PartitionId,
+        event: &str,
+        limit: Option<u64>,
+    ) -> Result<History, FeedError> {
+        let options = limit.into_iter().fold(HistoryOptions::new(), HistoryOptions::limit);
+        self.retained_history(partition, &Query::new().event(event), options.without_archive())
+            .await
+    }
+
     /// Like [`Self::history_with`], but skips what neither the log nor its archive has.
     pub(crate) async fn retained_history(
         &self,

@@ -47,6 +47,8 @@ pub(super) struct Engine {
     conflict_warned_at: Mutex<Option<Time>>,
     /// It is set once the process has found that it may create the worker without a `start`.
     pub(super) start_check: OnceCell<()>,
+    /// It is set once no partition has refused the events that this process adds to the worker.
+    pub(super) added_events_check: OnceCell<()>,
     pub(super) options: WorkerOptions,
     pub(super) name: Name,
     pub(super) registry: Arc<Registry>,
@@ -148,6 +150,10 @@ impl Stepper<'_> {
                 Effect::Reply(answer) => reply = Some(answer),
                 Effect::Io(io) => self.io.push(io),
                 Effect::Wake(partition) => state.loaded[&partition].tap.wake.notify_one(),
+                Effect::Hurry(partition, mark) => {
+                    // A closed client has no feed.
+                    let _ = self.reports.engine.client.calls.send(Call::Hurry(partition, mark));
+                }
                 Effect::JobReady => self.reports.engine.jobs.notify_one(),
                 Effect::Proceed(attempt) => state.answer(attempt, Ok(())),
                 Effect::Answer(attempt, answer) => {
@@ -253,6 +259,7 @@ impl Engine {
             missing_key_warning: Once::new(),
             conflict_warned_at: Mutex::new(None),
             start_check: OnceCell::new(),
+            added_events_check: OnceCell::new(),
             name: Name::new(&options.name),
             registry: client.shared.extensions.get::<Registry>(),
             state: Mutex::new(state),

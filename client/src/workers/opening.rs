@@ -60,9 +60,11 @@ impl Store<'_> {
     pub(super) async fn open(&self, engine: &Engine) -> Result<Queue, WorkerError> {
         let own = &self.options.definition;
         let name = &self.name.text;
+        let mut is_created = false;
         loop {
             let Some(queue) = self.load().await? else {
                 self.create(engine).await?;
+                is_created = true;
                 continue;
             };
             let opening = Opening::of(own, &queue.definitions, self.client.planted);
@@ -79,7 +81,8 @@ impl Store<'_> {
                 Opening::Define => {
                     self.check_order_of_erasures().await?;
                     self.check_split(queue.definitions.current()).await?;
-                    if engine.state().has_opened {
+                    let has_opened = engine.state().has_opened;
+                    if has_opened {
                         tracing::warn!(
                             worker = name,
                             "partition {} gets the worker's definition late; its transactions up to {} keep the earlier definition",
@@ -87,7 +90,12 @@ impl Store<'_> {
                             queue.mark
                         );
                     }
-                    self.define(queue.mark, own.clone()).await?;
+                    // A partition that is late only follows the others.
+                    let added = match has_opened || is_created {
+                        true => Vec::new(),
+                        false => self.check_added_events(engine, &queue).await?,
+                    };
+                    self.define(queue.mark, own.clone(), &added).await?;
                 }
                 Opening::Conflicting => {
                     let Definition { selection, version } = queue.definitions.current();

@@ -71,7 +71,8 @@ impl WorkerOptions {
     }
 
     /// Makes every transaction with this event name a job. An event that is added to an existing worker makes jobs
-    /// only from then on. [Imported](crate::import) events are jobs only if their import asks for that.
+    /// only from then on, so it needs a higher [version](Self::version) if the log already has that event.
+    /// [Imported](crate::import) events are jobs only if their import asks for that.
     #[must_use]
     pub fn event(mut self, name: impl Into<String>) -> Self {
         let name = name.into();
@@ -85,7 +86,7 @@ impl WorkerOptions {
     /// name, which may be nested as in `customer.id`. Jobs without the value share one key, and a job whose value can't
     /// be read is parked. By default jobs are not ordered.
     ///
-    /// The label `key.0` has the key of a changed entity. The key of an erasure is the person's id, and a new worker
+    /// With `key.0`, a job is ordered by every entity that its transaction changes. The key of an erasure is the person's id, and a new worker
     /// that handles erasures and other events needs a key.
     #[must_use]
     pub fn key(mut self, name: impl Into<String>) -> Self {

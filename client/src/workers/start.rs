@@ -1,11 +1,12 @@
-//! Refuses a new worker without a `start` whose events are already in the log. It may be a renamed worker, which would run
-//! them all again under new job ids.
+//! Refuses a worker that has not said what becomes of its events that are already in the log. A new worker may be a
+//! renamed one, which would run them all again under new job ids. An existing worker that adds an event would miss them.
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{TryFutureExt, join_all, try_join_all};
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::query::Query;
-use waltz_workers::queue::Scan;
+use waltz_workers::opening::unconfirmed_events;
 use waltz_workers::queue::format::is_exempt_from_jobs;
+use waltz_workers::queue::{Queue, Scan};
 
 use super::WorkerError;
 use super::engine::Engine;
@@ -49,7 +50,8 @@ impl Store<'_> {
             ))
             .into());
         }
-        let events = try_join_all(stores.iter().map(Store::first_event)).await?;
+        let events = &self.options.definition.selection.events;
+        let events = try_join_all(stores.iter().map(|it| it.first_event(events))).await?;
         let found = stores.iter().zip(events).find_map(|(it, id)| Some((it.partition, id?)));
         let Some((partition, id)) = found else { return Ok(()) };
         // Another process may have created the worker during the search.
@@ -66,10 +68,56 @@ impl Store<'_> {
         )))
     }
 
-    /// The oldest event in this partition that would be a job.
-    async fn first_event(&self) -> Result<Option<TransactionId>, WorkerError> {
-        let query =
-            self.options.definition.selection.events.iter().fold(Query::new(), Query::event);
+    /// Returns the events that this process adds to the worker without a higher version, if the log has none of them. The
+    /// first partition that is about to add them checks all, so a refused release changes nothing.
+    pub(super) async fn check_added_events(
+        &self,
+        engine: &Engine,
+        queue: &Queue,
+    ) -> Result<Vec<String>, WorkerError> {
+        let check = async |partition| {
+            let store = Self::new(self.client, self.options, partition);
+            if is_available(self.client, partition).await
+                && let Some(queue) = store.load().await?
+            {
+                store.absent_added_events(&queue).await?;
+            }
+            Ok::<_, WorkerError>(())
+        };
+        let added = self.absent_added_events(queue).await?;
+        if !added.is_empty() {
+            let partitions = (0..self.client.partitions()).map(PartitionId);
+            let all = || try_join_all(partitions.map(check)).map_ok(drop);
+            engine.added_events_check.get_or_try_init(all).await?;
+        }
+        Ok(added)
+    }
+
+    async fn absent_added_events(&self, queue: &Queue) -> Result<Vec<String>, WorkerError> {
+        let own = &self.options.definition;
+        let added = unconfirmed_events(own, &queue.definitions);
+        if added.is_empty() {
+            return Ok(added);
+        }
+        let Some(id) = self.first_event(&added).await? else { return Ok(added) };
+        // Another process may have added the events during the search.
+        let stored = self.load().await?;
+        if stored.is_some_and(|it| unconfirmed_events(own, &it.definitions).is_empty()) {
+            return Ok(added);
+        }
+        Err(WorkerError::Invalid(format!(
+            "worker {:?} adds the events {added:?}, and the log already has some, such as {}/{id}, which would never become \
+             jobs. To begin with the next one, set the worker's version to {}. To run the earlier ones too, handle these \
+             events in a new worker that has a `start`",
+            self.name.text,
+            self.partition.0,
+            own.version.saturating_add(1)
+        )))
+    }
+
+    /// The oldest of these events in this partition that would be a job.
+    async fn first_event(&self, events: &[String]) -> Result<Option<TransactionId>, WorkerError> {
+        let query = events.iter().fold(Query::new(), Query::event);
         let (_, retained) = self.find_head().await?;
         let (mut after, upto) = (retained.after, retained.newest);
         let mut limit = 1;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use futures_util::StreamExt;
+use futures_util::{StreamExt, stream};
 use waltz_protocol::id::{PartitionId, TransactionId};
 use waltz_protocol::time::WallTime;
 use waltz_workers::queue::Queue;
@@ -15,6 +15,7 @@ use waltz_workers::queue::format::NEVER;
 use super::admin::unknown;
 use super::liveness::dead_members;
 use super::store::Store;
+use super::subscription::has_only_other_changes;
 use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
 use crate::values::error::FeedError;
@@ -22,6 +23,8 @@ use crate::values::transaction::{Transaction, system_time_of};
 
 /// A status lists at most so many parked jobs.
 const LISTED: usize = 1000;
+/// A status fetches at most so many transactions to look at their changes. Any further ones count as jobs.
+const MOST_FETCHED: usize = 2000;
 
 /// A worker's state in all partitions.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -193,6 +196,7 @@ impl<'a> Inspected<'a> {
             let page = store.event_page(scan).await?;
             queue.scan(page.records, page.upto);
         }
+        leave_out_other_changes(&store, &mut queue).await?;
         for member in dead_members(&store, &queue.roster).await? {
             queue.roster.members.remove(&member);
         }
@@ -231,7 +235,7 @@ impl<'a> Inspected<'a> {
             JobState::Running
         } else if backlog.attempts(id) > 0 {
             JobState::Retrying
-        } else if backlog.is_first_of_its_key(id) && !is_behind_barrier {
+        } else if backlog.is_first_of_its_keys(id) && !is_behind_barrier {
             JobState::Ready
         } else {
             JobState::Waiting
@@ -349,6 +353,38 @@ impl<'a> Inspected<'a> {
         }));
         Ok(())
     }
+}
+
+/// A subscribed worker queues every transaction of its kind, and finishes those without a subscribed change as it meets
+/// them. They are no jobs for an operator, unless they have failed.
+async fn leave_out_other_changes(store: &Store<'_>, queue: &mut Queue) -> Result<(), WorkerError> {
+    let selection = &queue.definitions.current().selection;
+    if !selection.events.iter().any(|event| selection.has_subscription(event)) {
+        return Ok(());
+    }
+    let backlog = &queue.backlog;
+    let events = backlog
+        .jobs()
+        .filter(|(id, it)| it.source == Source::Event && !backlog.failures().contains_key(id));
+    let (mut cached, mut missing) = (Vec::new(), Vec::new());
+    for (id, _) in events {
+        match backlog.cached(id) {
+            Some(record) => cached.push(Ok(Transaction::from_record(record))),
+            None => missing.push(id),
+        }
+    }
+    missing.truncate(MOST_FETCHED);
+    let mut transactions = stream::iter(cached).chain(store.fetch_all(missing));
+    while let Some(fetched) = transactions.next().await {
+        let Some(job) = unless_trimmed(fetched)? else { continue };
+        let definitions = queue.definitions.clone();
+        if has_only_other_changes(definitions.at(job.id()).0, &job).await
+            && has_only_other_changes(&definitions.current().selection, &job).await
+        {
+            queue.finish(job.id());
+        }
+    }
+    Ok(())
 }
 
 /// A job whose transaction was trimmed must still be listed, so that it can be discarded.

@@ -17,6 +17,7 @@ use waltz_workers::queue::{Queue, Scan};
 use waltz_workers::{Append, Page};
 
 use super::convert::{self, append_request, is_unfit};
+use super::subscription::read_changes;
 use super::{WorkerError, WorkerOptions};
 use crate::connection::client::Client;
 use crate::reading::history::HistoryOptions;
@@ -140,6 +141,7 @@ impl<'a> Store<'a> {
     ) -> Result<Queue, WorkerError> {
         let mut queue =
             Queue::new(self.name.clone(), checkpoint, self.options.window, self.client.planted);
+        queue.read_changes = read_changes;
         while queue.mark < end {
             let page = self.control_page(queue.mark, end).await?;
             queue
@@ -188,18 +190,22 @@ impl<'a> Store<'a> {
         self.replay(Checkpoint::empty(Definitions::default(), first, first), end).await.map(Some)
     }
 
-    /// Appends a definition, unless another one was appended after `mark`.
+    /// Appends a definition, unless another one or one of these events was appended after `mark`.
     pub(super) async fn define(
         &self,
         mark: Mark,
         definition: Definition,
+        absent_events: &[String],
     ) -> Result<(), WorkerError> {
-        self.publish(Step::Define(definition), self.name.definition_lock(), mark).await
+        let lock = self.name.definition_lock();
+        let events = absent_events.iter().map(|event| Query::new().event(event));
+        let unless = events.fold(Query::new().lock(lock), Query::or);
+        self.publish_unless(Step::Define(definition), lock, unless, mark).await
     }
 
     /// Upgrades a worker from format 1, which 0.1.2 wrote, unless a definition was appended after `queue` was read.
     pub(super) async fn upgrade(&self, queue: &Queue) -> Result<(), WorkerError> {
-        self.define(queue.mark, queue.definitions.current().clone()).await
+        self.define(queue.mark, queue.definitions.current().clone(), &[]).await
     }
 
     /// Whether the worker needs format 3, and the cluster's upgrade is finished, so that no process of 0.1.5 can run it.
@@ -229,8 +235,17 @@ impl<'a> Store<'a> {
         lock: PartitionLocalLock,
         mark: Mark,
     ) -> Result<(), WorkerError> {
+        self.publish_unless(step, lock, Query::new().lock(lock), mark).await
+    }
+
+    async fn publish_unless(
+        &self,
+        step: Step,
+        lock: PartitionLocalLock,
+        unless: Query,
+        mark: Mark,
+    ) -> Result<(), WorkerError> {
         let request = self.name.progress(None, vec![step]).append_lock(lock);
-        let unless = Query::new().lock(lock);
         match append(self.client, self.partition, Append { request, unless, at: mark }).await {
             Ok(_) | Err(AppendError::Conflict { .. }) => Ok(()),
             Err(error) => Err(error.into()),

@@ -5,22 +5,27 @@ use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use waltz_protocol::id::Mark;
 use waltz_workers::parts::{self, Part};
-use waltz_workers::queue::definitions::{change_event, change_of_event, without_version};
+use waltz_workers::queue::definitions::{
+    Selection, change_event, change_of_event, without_version,
+};
 use waltz_workers::results::Outcome;
 
 use super::store::Store;
 use super::{Job, WorkerError, WorkerOptions};
 use crate::entities::format::{key_label, keyed_changes};
+use crate::entities::json::evident_name;
 use crate::entities::{Entities, Entity, EntityError, change_name, change_names};
+use crate::values::batch::Batch;
 use crate::values::transaction::Transaction;
 
 type AnyChange = Box<dyn Any + Send + Sync>;
 
-/// Returns a transaction's changes, each with its entity's key.
-type Decode = dyn Fn(&Transaction) -> BoxFuture<'_, Result<Vec<(String, NamedChange)>, EntityError>>
+/// Decodes one change of a transaction.
+type Decode = dyn for<'a> Fn(&'a Transaction, &'a [u8]) -> BoxFuture<'a, Result<NamedChange, EntityError>>
     + Send
     + Sync;
 
@@ -32,7 +37,7 @@ struct NamedChange {
 #[derive(Clone)]
 pub(super) struct Subscription {
     kind: String,
-    /// `None` if a binding decodes the changes, and calls [`Job::choose_change`] itself.
+    /// `None` if a binding decodes the changes, from [`Job::next_change`].
     decode: Option<Arc<Decode>>,
     /// A subscribed name that no change of the entities has.
     pub(super) unknown_name: Option<String>,
@@ -65,6 +70,12 @@ impl fmt::Debug for Subscription {
 pub(super) struct Changes {
     /// The first unfinished part, if the worker subscribes to this transaction's kind.
     first: Option<usize>,
+    /// All changes of the transaction, each with its entity's key.
+    stored: Vec<(String, Bytes)>,
+    /// The indices of the subscribed changes among those that this attempt has examined.
+    subscribed: Vec<usize>,
+    /// The indices and stored names of the others.
+    others: Vec<(usize, String)>,
     /// The part that this attempt runs, and its entity's key.
     pub(super) chosen: Option<(Part, String)>,
     decoded: Option<AnyChange>,
@@ -85,13 +96,11 @@ impl WorkerOptions {
         E::Change: Send + Sync + 'static,
     {
         let entities = Arc::new(entities.clone());
-        let decode: Arc<Decode> = Arc::new(move |transaction| {
+        let decode: Arc<Decode> = Arc::new(move |transaction, json| {
             let entities = entities.clone();
             Box::pin(async move {
-                let named = |(key, change): (String, E::Change)| {
-                    (key, NamedChange { name: change_name::<E>(&change), change: Box::new(change) })
-                };
-                Ok(entities.changes_in(transaction).await?.into_iter().map(named).collect())
+                let change = entities.decode_in(transaction, json).await?;
+                Ok(NamedChange { name: change_name::<E>(&change), change: Box::new(change) })
             })
         });
         let is_known =
@@ -101,7 +110,7 @@ impl WorkerOptions {
         self.subscribe(Subscription { kind, decode: Some(decode), unknown_name }, names)
     }
 
-    /// Like [`Self::changes`], for a binding that calls [`Job::choose_change`].
+    /// Like [`Self::changes`], for a binding that calls [`Job::next_change`].
     #[doc(hidden)]
     #[must_use]
     pub fn changes_of_kind(self, kind: String, names: &[String]) -> Self {
@@ -135,8 +144,14 @@ impl Store<'_> {
             return Ok(Changes::default());
         };
         let mut first = 0;
-        // An error comes up again when the changes are decoded.
-        if !keyed_changes(kind, job).await.is_ok_and(|changes| changes.len() < 2) {
+        let stored = match keyed_changes(kind, job).await {
+            Ok(stored) => stored,
+            Err(error) => {
+                let refusal = Some(Outcome::Unreadable(error.to_string()));
+                return Ok(Changes { first: Some(first), refusal, ..Changes::default() });
+            }
+        };
+        if stored.len() > 1 {
             let newest = self.history().after(job.id().mark()).upto(upto).newest_first().limit(1);
             let query = parts::query(&self.name, job.id());
             let found = self.client.history_with(self.partition, &query, newest).await?;
@@ -145,7 +160,7 @@ impl Store<'_> {
                     .map_err(self.unreadable(record.id()))?;
             }
         }
-        Ok(Changes { first: Some(first), ..Changes::default() })
+        Ok(Changes { first: Some(first), stored, ..Changes::default() })
     }
 }
 
@@ -166,54 +181,87 @@ impl Job {
         self.changes.first.is_some()
     }
 
-    /// Takes the index and key of each subscribed change, and the index and stored name of each other one. Returns the
-    /// index that this attempt is for. Without one, the caller completes the job.
+    /// The next change that the caller has to decode, and to pass to [`Self::classify_change`]. An attempt needs only the
+    /// changes up to the second subscribed one, which tells that its own part is not the last.
     #[doc(hidden)]
-    pub fn choose_change(
-        &mut self,
-        subscribed: &[(usize, String)],
-        others: &[(usize, String)],
-    ) -> Option<usize> {
-        let job = (self.transaction.id(), self.transaction.event()?);
-        let indices = subscribed.iter().map(|(index, _)| *index);
-        let (first, planted) = (self.changes.first?, self.handle.engine.client.planted);
-        let chosen = Part::choose(job, &self.definitions, first, indices, others, planted);
-        let part = chosen.unwrap_or_else(|refusal| {
-            self.changes.refusal = Some(refusal);
-            None
-        })?;
-        let (_, key) = subscribed.iter().find(|(index, _)| *index == part.index)?;
-        self.changes.chosen = Some((part, key.clone()));
-        Some(part.index)
+    pub fn next_change(&self) -> Option<Bytes> {
+        let Changes { stored, subscribed, .. } = &self.changes;
+        let next = stored.get(self.changes.next_index()?).filter(|_| subscribed.len() < 2);
+        next.map(|(_, json)| json.clone())
+    }
+
+    /// Takes the stored name of that change, or `None` if this process subscribes to it.
+    #[doc(hidden)]
+    pub fn classify_change(&mut self, other_name: Option<String>) {
+        let Some(index) = self.changes.next_index() else { return };
+        match other_name {
+            None => self.changes.subscribed.push(index),
+            Some(name) => self.changes.others.push((index, name)),
+        }
+    }
+
+    /// Returns whether this attempt is for the first of the subscribed changes. Otherwise the caller completes the job.
+    #[doc(hidden)]
+    pub fn choose_change(&mut self) -> bool {
+        let Changes { first, stored, subscribed, others, chosen, refusal, .. } = &mut self.changes;
+        let job = (self.transaction.id(), self.transaction.event().unwrap_or_default());
+        let (first, planted) = (first.unwrap_or(0), self.handle.engine.client.planted);
+        let indices = subscribed.iter().copied();
+        match Part::choose(job, &self.definitions, first, indices, others, planted) {
+            Ok(part) => *chosen = part.and_then(|it| Some((it, stored.get(it.index)?.0.clone()))),
+            Err(outcome) => *refusal = Some(outcome),
+        }
+        chosen.is_some()
     }
 
     /// Decodes the job's change. Returns `None` if the attempt has ended, because it has nothing for the handler.
     pub(super) async fn with_change(mut self) -> Option<Self> {
         let subscription = self.handle.engine.options.subscription_to(&self.transaction);
         let Some(decode) = subscription.and_then(|it| it.decode.clone()) else { return Some(self) };
-        self.handle.is_cancellable = true;
-        let decoded = decode(&self.transaction).await;
-        self.handle.is_cancellable = false;
-        let changes = match decoded {
-            Ok(changes) => changes,
-            Err(error) => {
-                drop(self.handle.finish(Outcome::Unreadable(error.to_string())));
-                return None;
+        while let Some(json) = self.next_change() {
+            self.handle.is_cancellable = true;
+            let decoded = decode(&self.transaction, &json).await;
+            self.handle.is_cancellable = false;
+            let NamedChange { name, change } = match decoded {
+                Ok(decoded) => decoded,
+                Err(error) => {
+                    drop(self.handle.finish(Outcome::Unreadable(error.to_string())));
+                    return None;
+                }
+            };
+            let own = &self.handle.engine.options.definition.selection;
+            let is_own = own.has_change(self.transaction.event().unwrap_or_default(), &name);
+            if is_own {
+                self.changes.decoded.get_or_insert(change);
             }
-        };
-        let own = &self.handle.engine.options.definition.selection;
-        let (mut subscribed, mut others) = (Vec::new(), Vec::new());
-        for (index, (key, NamedChange { name, .. })) in changes.iter().enumerate() {
-            match own.has_change(self.transaction.event().unwrap_or_default(), name) {
-                true => subscribed.push((index, key.clone())),
-                false => others.push((index, name.clone())),
-            }
+            self.classify_change((!is_own).then_some(name));
         }
-        let Some(chosen) = self.choose_change(&subscribed, &others) else {
+        if !self.choose_change() {
             drop(self.complete(None));
             return None;
-        };
-        self.changes.decoded = changes.into_iter().nth(chosen).map(|(_, it)| it.change);
+        }
         Some(self)
     }
+}
+
+impl Changes {
+    fn next_index(&self) -> Option<usize> {
+        Some(self.first? + self.subscribed.len() + self.others.len())
+    }
+}
+
+/// See [`waltz_workers::queue::ReadChanges`].
+pub(super) fn read_changes(data: &Bytes) -> Option<Vec<(u32, Option<String>)>> {
+    Some(Batch::read(data).ok()?.iter().map(|it| (it.header, evident_name(&it.data))).collect())
+}
+
+/// Whether a transaction certainly has no change that a worker subscribes to. Without the entities' code, only the names
+/// of changes in the default form can be told.
+pub(super) async fn has_only_other_changes(selection: &Selection, job: &Transaction) -> bool {
+    let Some(kind) = job.event().filter(|kind| selection.has_subscription(kind)) else {
+        return false;
+    };
+    let is_other =
+        |json: Bytes| evident_name(&json).is_some_and(|name| !selection.has_change(kind, &name));
+    keyed_changes(kind, job).await.is_ok_and(|all| all.into_iter().all(|(_, json)| is_other(json)))
 }

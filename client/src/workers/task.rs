@@ -307,7 +307,7 @@ fn perform<'a>(engine: &'a Engine, store: &'a Store<'a>, io: Io) -> BoxFuture<'a
             IoOutcome::Checkpointed
         }),
         Io::ConfirmDefinition { definition, at } => Box::pin(async move {
-            or_report(engine, partition, store.define(at, definition).await).await;
+            or_report(engine, partition, store.define(at, definition, &[]).await).await;
             IoOutcome::Confirmed
         }),
         Io::Search(scan) => {

@@ -77,7 +77,7 @@ pub(crate) async fn tagged_group(client: &Client) -> Vec<String> {
     group.map(|one| one.event().unwrap().to_owned()).collect()
 }
 
-async fn instance() -> (TestCluster, Client, Accounts) {
+pub(crate) async fn instance() -> (TestCluster, Client, Accounts) {
     let cluster = TestCluster::with_partitions(4);
     let client = cluster.client(NoDatabase::newest()).await;
     (cluster, client.clone(), client.entities(1))

@@ -20,7 +20,7 @@ use waltz_client::{
     Query, Request, RequestName, TransactionId, partition_of,
 };
 
-use crate::combined::{event, find, tag};
+use crate::combined::{self, event, find, tag};
 use crate::entity_support::{
     Account, LATENCY, P, balance, bare_lock, change, distant, foreign_change, instance, start,
 };
@@ -192,6 +192,24 @@ async fn a_page_costs_the_same_in_a_longer_log_and_a_longer_history() {
     let (requests, bytes) = costs[0];
     assert!(bytes > 0, "{costs:?}");
     assert!(costs.iter().all(|it| it.0 <= requests * 3 / 2 && it.1 <= bytes * 3 / 2), "{costs:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_counts_the_attachments_that_it_has_to_read() {
+    let (_cluster, client, accounts) = combined::instance().await;
+    for amount in 0..40 {
+        let large = || AppendRequest::new(vec![0; 500_000]).event("scanned");
+        combined::book(&accounts, amount, move |it| _ = it.followed_by(large())).await.unwrap();
+    }
+    let inspector = Inspector::new(&client);
+    for newest_first in [false, true] {
+        let options = PageOptions { newest_first, ..PageOptions::default() };
+        let first = inspector.changes(&account("a"), options).await.unwrap();
+        assert_eq!(first.entries.len(), 34);
+        let mut all = amounts(&read(&inspector, "a", options).await.1);
+        all.sort_unstable();
+        assert_eq!(all, Vec::from_iter(0..40));
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! Tests releases of an application whose changes differ.
 
 use std::convert::Infallible;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde::{Deserialize, Serialize};
 use waltz_client::errors::EntityError;
@@ -181,4 +182,34 @@ fn a_recorded_change_that_is_not_understood_is_named() {
     let error = replay(include_str!("wallets.jsonl"));
     assert!(error.starts_with("line 4 (transaction 3)") && error.contains("`Paid.tip`"), "{error}");
     assert!(replay("").contains("no change"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_release_replays_a_blocked_entity_only_once_until_it_is_repaired() {
+    static APPLIED: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(Debug, Clone, Default)]
+    struct Counting;
+
+    impl Entity for Counting {
+        const KIND: &str = "wallet";
+        type Change = first::Change;
+
+        fn apply(&mut self, _: &first::Change) {
+            APPLIED.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    let (cluster, client, wallets, _) = start().await;
+    for _ in 0..5 {
+        change(&wallets, "ada", first::Change::Paid { cents: 1 }).await;
+    }
+    let id = append(&client, "ada", r#"{"Refunded":{}}"#).await;
+    let old = cluster.client(NoDatabase::newest()).await.entities::<Counting>(1);
+    for _ in 0..3 {
+        assert_blocked(old.read("ada", |_| ()).await, "Refunded");
+    }
+    assert_eq!(APPLIED.load(Ordering::Relaxed), 5);
+    wallets.repair("ada", id, Vec::new(), "a mistake").await.unwrap();
+    assert_eq!(old.read("ada", |_| ()).await, Ok(()));
 }

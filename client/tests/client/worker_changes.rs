@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use waltz_client::testing::TestCluster;
 use waltz_client::workers::{
-    Exhaustion, FinalFailure, Job, JobFailures, Worker, WorkerError, WorkerOptions, WorkerStart,
+    Exhaustion, FinalFailure, Job, JobFailures, JobState, Worker, WorkerError, WorkerOptions,
+    WorkerStart,
 };
 use waltz_client::{AppendRequest, CallbackError, Client, Entities, Entity, LockId, NoDatabase};
 
@@ -123,6 +124,85 @@ async fn each_subscribed_change_of_a_transaction_is_a_job_of_its_own() {
     ids.dedup();
     assert_eq!((ids.len(), results(&client).await), (3, 2));
     assert_eq!(client.worker_status("charge").await.unwrap().backlog, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_is_ordered_by_its_own_entity() {
+    let (_cluster, client, orders) = start().await;
+    let placed = |cents| OrderChange::Placed { cents };
+    let salary =
+        move |_: [&Order; 2]| Ok::<_, Infallible>(([vec![placed(1)], vec![placed(2)]], ()));
+    orders.decide_together(["acme", "ada"], salary).await.unwrap();
+    change(&orders, "ada", placed(3)).await.unwrap();
+    let worker = client.worker(charges(&orders)).await.unwrap();
+    for cents in 1..=3 {
+        let job = next(&worker).await;
+        assert_eq!(job.change::<Order>(), Some(&placed(cents)));
+        expect_none(&worker).await;
+        job.complete(None).await.unwrap();
+    }
+
+    // An entity without a subscribed change orders nothing.
+    let paying =
+        move |_: [&Order; 2]| Ok::<_, Infallible>(([vec![placed(4)], vec![OrderChange::Paid]], ()));
+    for payer in ["ada", "bo"] {
+        orders.decide_together([payer, "fees"], paying).await.unwrap();
+    }
+    let running = [next(&worker).await, next(&worker).await];
+    assert!(running.iter().all(|job| job.attempt() == 1));
+    assert_ne!(running[0].key(), running[1].key());
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_other_types_are_not_listed_as_jobs() {
+    let (_cluster, client, orders) = start().await;
+    client.worker(charges(&orders)).await.unwrap().close().await;
+    for key in 0..20 {
+        change(&orders, &key.to_string(), OrderChange::Paid).await.unwrap();
+    }
+    change(&orders, "0", OrderChange::Placed { cents: 1 }).await.unwrap();
+    let jobs = client.worker_jobs("charge", None, 100).await.unwrap();
+    assert_eq!(Vec::from_iter(jobs.iter().map(|job| job.state)), [JobState::Ready]);
+    assert_eq!(client.worker_status("charge").await.unwrap().backlog, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_jobs_of_a_large_transaction_decode_each_change_at_most_twice() {
+    static DECODED: AtomicUsize = AtomicUsize::new(0);
+
+    #[derive(Clone, Serialize, Deserialize)]
+    #[serde(from = "u32")]
+    struct Counted(u32);
+
+    impl From<u32> for Counted {
+        fn from(number: u32) -> Self {
+            DECODED.fetch_add(1, Ordering::Relaxed);
+            Self(number)
+        }
+    }
+
+    #[derive(Clone, Default)]
+    struct Counter;
+
+    impl Entity for Counter {
+        const KIND: &str = "counter";
+        type Change = Counted;
+
+        fn apply(&mut self, _: &Counted) {}
+    }
+
+    let (_cluster, client, _) = start().await;
+    let counters = client.entities::<Counter>(1);
+    let worker = client.worker(WorkerOptions::new("count").changes(&counters, &[])).await.unwrap();
+    let many = |_: &Counter| Ok::<_, Infallible>(((0..50).map(Counted).collect(), ()));
+    counters.decide("a", many).await.unwrap();
+    DECODED.store(0, Ordering::Relaxed);
+    for number in 0..50 {
+        let job = next(&worker).await;
+        assert_eq!(job.change::<Counter>().unwrap().0, number);
+        job.complete(None).await.unwrap();
+    }
+    assert_eq!(DECODED.load(Ordering::Relaxed), 99);
 }
 
 #[tokio::test(start_paused = true)]

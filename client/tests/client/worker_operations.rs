@@ -24,7 +24,11 @@ async fn an_added_event_makes_jobs_from_then_on_and_an_older_process_does_not_re
     expect(&old, "finished").await.complete(None).await.unwrap();
     let id = expect(&old, "unfinished").await.id();
     old.close().await;
-    client.worker(options().event("refund")).await.unwrap().close().await;
+    let refusal = client.worker(options().event("refund")).await.unwrap_err().to_string();
+    assert!(refusal.contains("set the worker's version to 1"), "{refusal}");
+    assert_eq!(client.worker_status("w").await.unwrap().events, ["order"]);
+    let newer = || options().event("refund").version(1);
+    client.worker(newer()).await.unwrap().close().await;
 
     let old = client.worker(options()).await.unwrap();
     refund(&client, "late").await;
@@ -34,7 +38,7 @@ async fn an_added_event_makes_jobs_from_then_on_and_an_older_process_does_not_re
     again.complete(None).await.unwrap();
     expect_none(&old).await;
     assert!(matches!(old.problems()[&P], WorkerError::Outdated { .. }));
-    let new = client.worker(options().event("refund")).await.unwrap();
+    let new = client.worker(newer()).await.unwrap();
     let waiting = tokio::spawn(async move { old.next().await });
     expect(&new, "late").await.complete(None).await.unwrap();
     for key in 0..20 {

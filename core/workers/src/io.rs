@@ -162,6 +162,8 @@ pub enum Effect {
     Io(Io),
     /// The partition should be polled now.
     Wake(PartitionId),
+    /// A job or its caller waits until the application has applied this mark, so the application's feed must not rest.
+    Hurry(PartitionId, Mark),
     /// A waiting caller should ask for a job again.
     JobReady,
     /// The attempt may repeat its [`AttemptInput::Begin`], or submit its result.

@@ -6,7 +6,7 @@ use waltz_protocol::planted::Planted;
 
 use crate::planted::WorkerBug;
 use crate::queue::Queue;
-use crate::queue::definitions::{Definition, Definitions, Relation};
+use crate::queue::definitions::{Definition, Definitions, Relation, is_change_event};
 
 /// What a process has to do about the definitions that it finds in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,6 +32,17 @@ impl Opening {
             Relation::Conflicting => Self::Conflicting,
         }
     }
+}
+
+/// The events that a process is about to add without a higher version. Those that the log already has would never become
+/// jobs, so it may add them only while there is none.
+pub fn unconfirmed_events(own: &Definition, stored: &Definitions) -> Vec<String> {
+    let current = stored.current();
+    if stored.relation_of(own) != Relation::Newer || own.version > current.version {
+        return Vec::new();
+    }
+    let events = own.selection.events.iter();
+    events.filter(|it| !current.selection.has_event(it) && !is_change_event(it)).cloned().collect()
 }
 
 /// The definitions that `partition` takes over from the worker's state in another partition, its `sibling`.

@@ -38,6 +38,12 @@ waltz_protocol::planted_bugs! {
     IsolationKeepsJobs,
     /// All attempts of a job run in the process that owns its slot.
     RetryInOneProcess,
+    /// A process holds back a job that it has borrowed, in order to lend it again.
+    BorrowerLendsBack,
+    /// A job waits for the rest of the application's feed to end.
+    JobWaitsForRest,
+    /// A job is ordered only by the first entity that its transaction changes.
+    OrderByFirstEntity,
     /// A job is retried although its handler has called the failure final.
     RetryFinalFailure,
     /// A job whose attempts are used up is parked, although the application has a function that ends it.

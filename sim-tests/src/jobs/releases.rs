@@ -69,8 +69,8 @@ fn options(release: usize) -> WorkerOptions {
     let first = first.attempts(ATTEMPTS).backoff(PAUSE / 4).timeout(5 * PAUSE).lease(2 * PAUSE);
     match release {
         0 => first,
-        1 => first.event("refund"),
-        _ => first.event("refund").key("customer.id").version(1),
+        1 => first.event("refund").version(1),
+        _ => first.event("refund").key("customer.id").version(2),
     }
 }
 

@@ -159,7 +159,9 @@ class OnEntities(Deployment):
 
 def _deposit(client: waltz.Client, account: int, cents: int) -> waltz.Pending:
     key = str(account)
-    return client.append_nowait(0, str(cents), event=Account.kind, append_locks=[waltz.Lock(Account.kind, key)], labels={"key.0": key})
+    return client.append_nowait(
+        0, str(cents), event=Account.kind, append_locks=[waltz.Lock(Account.kind, key)], labels={"key.0": key}
+    )
 
 
 def _postings_of(transfer: bytes) -> list[Posting]:

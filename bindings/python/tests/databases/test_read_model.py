@@ -49,7 +49,9 @@ def book(accounts: Any, cents: int, key: str = "ada") -> Any:
 
 def append_as_other_program(cluster: Any, data: str, partition: int = 0) -> int:
     with waltz.connect(cluster) as other:
-        return other.append(partition, data, event="account", append_locks=[waltz.Lock("account", "ada")], labels={"key.0": "ada"})
+        return other.append(
+            partition, data, event="account", append_locks=[waltz.Lock("account", "ada")], labels={"key.0": "ada"}
+        )
 
 
 @contextlib.contextmanager

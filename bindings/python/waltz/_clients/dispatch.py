@@ -1,6 +1,7 @@
 """Chooses the function that runs for a job: the handler, `on_exhausted`, or none."""
 
 from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from .._errors import Unreadable
@@ -33,11 +34,13 @@ class Subscription:
 
     def choose_change(self, job: Job) -> bool:
         """Gives the job its change, and returns whether it has one for the handler."""
+        return job._choose_change(partial(self._decode, job), self._types)
+
+    def _decode(self, job: Job, data: bytes) -> object:
         try:
-            changes = self._entities.changes(job.transaction)
+            return self._entities._decode(data, job.transaction)
         except Exception as error:
             raise Unreadable(str(error), job.partition, job.transaction.id) from error
-        return job._choose_change(changes, self._types)
 
 
 class Dispatcher:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Self
 
 from .._errors import Unreadable, WouldDeadlock
-from .._execution.draft import Repeated
 from .._execution.caller import handled_job, is_in_tried_decision
+from .._execution.draft import Repeated
 from .._execution.jobs import Job
 from .._gevent import thread_or_greenlet
 from .._native import Transaction, library
@@ -101,14 +101,17 @@ class _Handle[E: Entity]:
             "entity_changes", self._kind, transaction.partition, transaction.id,
             transaction.data, transaction.event, transaction.labels.items(), transaction.locks,
         )  # fmt: skip
+        return [(key, self._decode(data, transaction)) for key, data in found]
+
+    def _decode(self, data: bytes, transaction: Transaction) -> Any:
         try:
-            return [(key, self._decode(data, transaction)) for key, data in found]
+            return self._decode_by_rule(data, transaction)
         except NotUnderstood as error:
             place = transaction.partition, transaction.id
             message = f"transaction {place[1]} of partition {place[0]} has an unreadable {self._kind} change: {error}"
             raise Unreadable(message, *place) from error
 
-    def _decode(self, data: bytes, transaction: Transaction) -> Any:
+    def _decode_by_rule(self, data: bytes, transaction: Transaction) -> Any:
         """Looking up whether the transaction has to be read strictly costs a search, so that comes last."""
         try:
             return self._codec.decode(data, True)

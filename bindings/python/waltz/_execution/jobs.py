@@ -131,19 +131,21 @@ class Job(Decision):
             raise ValueError("a job has one final decision, and `finish_with` was already called")
         self.final_decision = decide
 
-    def _choose_change(self, changes: list[tuple[str, Any]], types: tuple[type, ...]) -> bool:
-        """Takes all changes of the transaction, and returns whether a subscribed one is left for this attempt."""
-        subscribed, others = [], []
-        for index, (key, change) in enumerate(changes):
-            if isinstance(change, types):
-                subscribed.append((index, key))
+    def _choose_change(self, decode: Callable[[bytes], object], types: tuple[type, ...]) -> bool:
+        """Returns whether a subscribed change is left for this attempt."""
+        subscribed = []
+        data = self._asker.ask("next_change")
+        while data is not None:
+            other_name = None
+            if isinstance(change := decode(data), types):
+                subscribed.append(change)
             else:
-                others.append((index, declaration_of(type(change)).name))
-        if (chosen := self._asker.ask("choose_change", subscribed, others)) is None:
+                other_name = declaration_of(type(change)).name
+            data = self._asker.ask("classify_change", other_name)
+        if (chosen := self._asker.ask("choose_change")) is None:
             return False
-        index, self.id = chosen
-        self.key, change = changes[index]
-        self._changes = (change,)
+        self.id, self.key = chosen
+        self._changes = (subscribed[0],)
         return True
 
     def _complete(self, trace: dict[str, str]) -> Callable[[Decision], Any] | None:

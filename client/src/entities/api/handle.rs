@@ -310,13 +310,26 @@ impl<E: Entity> Entities<E> {
         transaction: &Transaction,
     ) -> Result<Vec<(String, E::Change)>, EntityError> {
         let changes = format::keyed_changes(E::KIND, transaction).await?;
-        let error = match Self::decode_all(&changes, true) {
-            Ok(decoded) => return Ok(decoded),
+        let mut decoded = Vec::with_capacity(changes.len());
+        for (key, json) in changes {
+            decoded.push((key, self.decode_in(transaction, &json).await?));
+        }
+        Ok(decoded)
+    }
+
+    /// Decodes one change of a transaction. The rule of its partition is read only if the change violates it.
+    pub(crate) async fn decode_in(
+        &self,
+        transaction: &Transaction,
+        json: &[u8],
+    ) -> Result<E::Change, EntityError> {
+        let error = match decode_change::<E>(json, true) {
+            Ok(change) => return Ok(change),
             Err(error) => error,
         };
         let (partition, id) = (transaction.partition(), transaction.id());
         let is_final = !error.is_partial() || self.engine.is_strict(partition, id).await?;
-        let decoded = if is_final { Err(error) } else { Self::decode_all(&changes, false) };
+        let decoded = if is_final { Err(error) } else { decode_change::<E>(json, false) };
         decoded.map_err(|error| format::unreadable(transaction, error))
     }
 

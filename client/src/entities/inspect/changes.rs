@@ -31,6 +31,8 @@ use crate::values::transaction::Transaction;
 
 /// A page ends once its transactions have this size.
 const PAGE_BYTES: usize = 1 << 20;
+/// It also ends once it has read so much of its entries' atomic groups.
+const GROUP_BYTES: usize = 16 << 20;
 
 /// Selects a page of an entity's changes. By default it has the oldest 100 entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -260,18 +262,31 @@ impl Inspector {
                 break;
             }
         }
-        for some in found.chunks_mut(CONCURRENT_SEARCHES) {
+        let (mut described, mut read_bytes, mut rest) = (0, 0, walk.rest());
+        while described < found.len() && read_bytes < GROUP_BYTES {
+            // As many searches run at once as the limit has room for, if the groups are like the earlier ones.
+            let room = (GROUP_BYTES - read_bytes).saturating_mul(described) / read_bytes.max(1);
+            let end = found.len().min(described + room.clamp(1, CONCURRENT_SEARCHES));
+            let some = &mut found[described..end];
             let reads = Vec::from_iter(some.iter().map(|(it, _)| Context::read(client, name, it)));
             let contexts = try_join_all(reads).await?;
-            for ((_, entry), Context { request, others }) in some.iter_mut().zip(contexts) {
-                (entry.request, entry.others) = (request, others);
+            for ((_, entry), context) in some.iter_mut().zip(contexts) {
+                (entry.request, entry.others) = (context.request, context.others);
+                read_bytes += context.read_bytes;
             }
+            described = end;
+        }
+        if let Some((next, _)) = found.split_off(described).first() {
+            rest = Some(match order {
+                Order::OldestFirst => (Mark::before(next.id()), upto),
+                Order::NewestFirst => (after, next.id().mark()),
+            });
         }
         Ok(ChangePage {
             partition: Some(partition),
             version,
             entries: found.into_iter().map(|(_, entry)| entry).collect(),
-            next: walk.rest().map(|(after, upto)| ChangeCursor { after, upto, version }),
+            next: rest.map(|(after, upto)| ChangeCursor { after, upto, version }),
             trimmed: resolver.trimmed.max(walk.trimmed).id(),
         })
     }

@@ -22,6 +22,26 @@ const SEARCHED_MEMBERS: u64 = 32;
 pub(super) struct Context {
     pub(super) request: Option<String>,
     pub(super) others: Vec<EntityId>,
+    /// The size of the other transactions that were read for it.
+    pub(super) read_bytes: usize,
+}
+
+/// What is kept of a transaction of the group, whose data may be large.
+struct Member {
+    id: TransactionId,
+    request: Option<String>,
+    entities: Vec<EntityId>,
+}
+
+impl Member {
+    fn of(name: Name<'_>, transaction: &Transaction) -> Self {
+        let owners = named_entities(transaction, Some(name.kind)).into_iter();
+        Self {
+            id: transaction.id(),
+            request: request::text_of(transaction).map(str::to_owned),
+            entities: owners.filter_map(|(_, it)| Some(EntityId::new(it.kind?, it.key))).collect(),
+        }
+    }
 }
 
 impl Context {
@@ -30,7 +50,7 @@ impl Context {
         name: Name<'_>,
         change: &Transaction,
     ) -> Result<Self, FeedError> {
-        let mut members = vec![change.clone()];
+        let (mut members, mut read_bytes) = (vec![Member::of(name, change)], 0);
         if let Some(group) = change.group() {
             let (after, end) = (Mark::before(*group.start()), group.end().mark());
             let middle = end.min(Mark::before(TransactionId(after.count() + SEARCHED_MEMBERS)));
@@ -40,32 +60,27 @@ impl Context {
                 let mut walk =
                     Walk::new(client, partition, Query::new(), range, Order::OldestFirst, step);
                 while let Some(member) = walk.next().await? {
-                    members.extend(Some(member).filter(|member| member.id() != change.id()));
+                    read_bytes += member.fed_bytes();
+                    members.extend((member.id() != change.id()).then(|| Member::of(name, &member)));
                 }
             }
         }
-        Ok(Self::of(name, members))
+        Ok(Self { read_bytes, ..Self::of(name, members) })
     }
 
     /// Takes the transaction of the change, and then the rest of its group in the log's order.
-    fn of(name: Name<'_>, mut members: Vec<Transaction>) -> Self {
-        let entities_of = |member: &Transaction| {
-            let owners = named_entities(member, Some(name.kind)).into_iter();
-            Vec::from_iter(owners.filter_map(|(_, it)| Some(EntityId::new(it.kind?, it.key))))
-        };
+    fn of(name: Name<'_>, mut members: Vec<Member>) -> Self {
         // A decision has one transaction for each kind. Any other group is a batch of unrelated transactions.
-        let kinds = members.iter().filter_map(|it| Some(entities_of(it).pop()?.kind));
-        let kinds = Vec::from_iter(kinds);
+        let kinds = Vec::from_iter(members.iter().filter_map(|it| Some(&it.entities.last()?.kind)));
         if BTreeSet::from_iter(&kinds).len() < kinds.len() {
             members.truncate(1);
         }
-        let own = members[0].id();
-        let request = members.iter().filter(|it| it.id() >= own).find_map(request::text_of);
-        let request = request.map(str::to_owned);
-        members.sort_by_key(Transaction::id);
-        let mut others = Vec::from_iter(members.iter().flat_map(entities_of));
+        let own = members[0].id;
+        let request = members.iter().filter(|it| it.id >= own).find_map(|it| it.request.clone());
+        members.sort_by_key(|it| it.id);
+        let mut others = Vec::from_iter(members.into_iter().flat_map(|it| it.entities));
         others.retain(|other| other.kind != name.kind || other.key != name.key);
-        Self { request, others }
+        Self { request, others, read_bytes: 0 }
     }
 }
 

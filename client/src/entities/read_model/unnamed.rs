@@ -49,6 +49,10 @@ impl UnnamedLocks {
             wanted.extend(format::unnamed_locks(&self.kinds, transaction, &named));
             named.iter().for_each(|lock| _ = self.foreign.remove(lock));
         }
+        // A lock that many transactions share stays, because its search reads them all.
+        if self.foreign.len() >= FOREIGN_LOCKS {
+            self.foreign.retain(|lock| wanted.contains(lock));
+        }
         self.wanted = wanted.difference(&self.foreign).copied().collect();
         self.searched = Mark::NONE;
         self.entities.clear();
@@ -86,9 +90,6 @@ impl UnnamedLocks {
         } else if upto < end {
             self.searched = upto;
         } else {
-            if self.foreign.len() >= FOREIGN_LOCKS {
-                self.foreign.clear();
-            }
             let searched = ..self.locks_in_query();
             self.foreign.extend(self.wanted.drain(searched));
             self.searched = Mark::NONE;
@@ -155,6 +156,33 @@ mod tests {
         ));
         let batch = [decision("account", "a"), decision("show", "a"), claim];
         assert_eq!(search(&mut of_accounts(), &batch, &batch), (0, Vec::new()));
+    }
+
+    #[test]
+    fn the_locks_of_an_import_need_no_search() {
+        let row = AppendRequest::new("9")
+            .event("account")
+            .label("key.0", "a")
+            .label("waltz-import", "old");
+        let locks = [("account", "a"), ("waltz-import-row", "old/1")]
+            .map(|(name, key)| format::lock_of(name, key));
+        let row = locks.into_iter().fold(
+            row.write_lock(format::lock_of("waltz-import", "old")),
+            AppendRequest::append_lock,
+        );
+        let batch = [committed(row)];
+        assert_eq!(search(&mut of_accounts(), &batch, &batch), (0, Vec::new()));
+    }
+
+    #[test]
+    fn a_shared_foreign_lock_is_searched_for_once_among_many_others() {
+        let mut locks = of_accounts();
+        for batch in 0..3 {
+            let own = (0..FOREIGN_LOCKS).map(|key| unnamed(&format!("{batch}/{key}")));
+            search(&mut locks, &Vec::from_iter(own.chain([unnamed("shared")])), &[]);
+            assert_eq!(search(&mut locks, &[unnamed("shared")], &[]).0, 0);
+        }
+        assert_eq!(locks.foreign.len(), 1);
     }
 
     #[test]

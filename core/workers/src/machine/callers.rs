@@ -94,7 +94,7 @@ impl WorkerMachine {
         effects: &mut Vec<Effect>,
     ) -> Option<Reply> {
         while !self.is_closing() {
-            let (partition, taken) = self.take_in_turn(policy, now)?;
+            let (partition, taken) = self.take_in_turn(policy, now, effects)?;
             let attempt = AttemptId { partition, ticket: taken.ticket };
             let job = taken.job;
             match self.start(partition, taken, now, effects) {
@@ -106,13 +106,20 @@ impl WorkerMachine {
         None
     }
 
-    fn take_in_turn(&mut self, policy: Policy, now: Time) -> Option<(PartitionId, Taken)> {
+    fn take_in_turn(
+        &mut self,
+        policy: Policy,
+        now: Time,
+        effects: &mut Vec<Effect>,
+    ) -> Option<(PartitionId, Taken)> {
         let last = PartitionId(self.callers.last_partition);
         let later = (Bound::Excluded(last), Bound::Unbounded);
         let earlier = (Bound::Unbounded, Bound::Included(last));
         let (partition, taken) = [later, earlier].into_iter().find_map(|range| {
             let mut members = self.members.range_mut(range);
-            members.find_map(|(partition, member)| Some((*partition, member.take(policy, now)?)))
+            members.find_map(|(partition, member)| {
+                Some((*partition, member.take(policy, now, effects)?))
+            })
         })?;
         self.callers.last_partition = partition.0;
         self.callers.active_at = Some(now);

@@ -29,6 +29,8 @@ pub(super) struct Application {
     resumes_at: Option<Mark>,
     /// Whether the member has to append a record, so that the log reaches `resumes_at`.
     owes_heartbeat: bool,
+    /// The mark of the last [`Effect::Hurry`].
+    hurried: Mark,
 }
 
 impl Application {
@@ -43,6 +45,7 @@ impl Application {
             // A process whose database is being rebuilt could not run its share of the jobs.
             resumes_at: Some(mark),
             owes_heartbeat: false,
+            hurried: Mark::NONE,
         }
     }
 
@@ -90,6 +93,21 @@ impl Member {
         let is_applied = |(mark, _): &mut (Mark, Ticket)| applied >= Some(*mark);
         while let Some((_, ticket)) = self.application.unanswered.pop_front_if(is_applied) {
             effects.push(Effect::Answer(self.attempt_id(ticket), Ok(())));
+        }
+    }
+
+    /// Ends the rest of the application's feed if anything here waits for that feed.
+    pub(super) fn hurry_application(&mut self, effects: &mut Vec<Effect>) {
+        let mark = self.queue.mark;
+        let Application { resumes_at, hurried, .. } = self.application;
+        let is_behind = self.applied().is_some_and(|applied| applied.max(hurried) < mark);
+        if self.config.has_database
+            && is_behind
+            && (self.application.has_unanswered() || resumes_at.is_some() || self.has_job_at(mark))
+            && !self.has_bug(WorkerBug::JobWaitsForRest)
+        {
+            self.application.hurried = mark;
+            effects.push(Effect::Hurry(self.partition, mark));
         }
     }
 

@@ -179,13 +179,22 @@ impl Member {
         self.applied().is_some_and(|applied| self.has_job_at(applied))
     }
 
-    pub(crate) fn take(&mut self, policy: Policy, now: Time) -> Option<Taken> {
+    pub(crate) fn take(
+        &mut self,
+        policy: Policy,
+        now: Time,
+        effects: &mut Vec<Effect>,
+    ) -> Option<Taken> {
         let upto = self.queue.startable();
         let applied = self.applied()?;
         let (job, slot, cached) = loop {
             let (job, slot, cached) = self.queue.backlog.take(self.open_slots(), upto, applied)?;
+            if self.hold_for_loan(job, slot, policy, now) {
+                effects.push(Effect::Wake(self.partition));
+                continue;
+            }
             // An operator can park and retry a job while it runs. It is offered again when that attempt ends.
-            if !self.hold_for_loan(job, slot, policy, now) && self.attempts.active.insert(job) {
+            if self.attempts.active.insert(job) {
                 break (job, slot, cached);
             }
         };

@@ -72,6 +72,14 @@ impl Member {
             && !self.has_bug(WorkerBug::RetryInOneProcess)
     }
 
+    /// Whether another member has lent a job's slot for it. Its latest failure then happened there, even if an earlier one
+    /// with the same number happened here, before an operator's retry or in an earlier part. Waiting for a loan of its
+    /// own, the job would keep the slot borrowed, and so could never be lent.
+    fn is_borrowed(&self, job: TransactionId) -> bool {
+        self.queue.lent_jobs.get(&job).is_some_and(|lender| *lender != self.identity.id)
+            && !self.has_bug(WorkerBug::BorrowerLendsBack)
+    }
+
     /// Holds a job back if another process should make its next attempt, and returns whether it did.
     pub(super) fn hold_for_loan(
         &mut self,
@@ -88,6 +96,7 @@ impl Member {
         let moves = failure.loans < most_loans
             && failure.attempt == self.queue.backlog.attempts(job)
             && !self.queue.claims.contains_key(&job)
+            && !self.is_borrowed(job)
             && self.can_lend();
         if moves {
             let deadline = (!is_last).then(|| now + self.config.lease);
@@ -102,12 +111,15 @@ impl Member {
         let owned = self.owned_slots();
         let can_lend = !self.lending.waiting.is_empty() && self.can_lend();
         let id = self.identity.id;
+        let borrowed =
+            Vec::from_iter(self.lending.waiting.keys().copied().filter(|it| self.is_borrowed(*it)));
         let active = &self.attempts.active;
         let Self { lending, queue, .. } = self;
         lending.outgoing = 0;
         lending.borrowed = 0;
         lending.waiting.retain(|job, Waiting { slot, deadline }| {
-            let is_late = deadline.is_some_and(|deadline| deadline <= now);
+            let is_late =
+                deadline.is_some_and(|deadline| deadline <= now) || borrowed.contains(job);
             if is_late {
                 lending.failed_here.remove(job);
             }

@@ -200,6 +200,7 @@ impl Member {
         let wait = self.advance(Now { time: now, wall: surroundings.wall_time }, process, effects);
         self.start_check(now, effects);
         self.answer_applied(surroundings.application.applied, effects);
+        self.hurry_application(effects);
         if self.has_job() {
             effects.push(Effect::JobReady);
         }

@@ -1,5 +1,5 @@
-//! The unfinished jobs of one partition that are in memory, and which of them may run: the first of each key, unless it
-//! waits for a retry or is parked.
+//! The unfinished jobs of one partition that are in memory, and which of them may run: a job that is the first of each of its
+//! keys, unless it waits for a retry or is parked.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::LazyLock;
@@ -25,6 +25,9 @@ const BYTES_PER_JOB: usize = 256;
     reason = "it is never iterated, so its random order has no effect"
 )]
 type JobsByKey = std::collections::HashMap<u64, VecDeque<Position>, RandomState>;
+
+/// For each job, distinct keys besides that of its entry.
+pub type OtherKeys = BTreeMap<TransactionId, Vec<u64>>;
 
 /// Orders jobs: the transaction at which a job became due, then its own. They differ only for timers.
 type Position = (TransactionId, TransactionId);
@@ -63,6 +66,9 @@ pub struct Failure {
 #[derive(Debug)]
 pub struct Backlog {
     jobs: BTreeMap<TransactionId, Entry>,
+    /// The further keys of the jobs that change several entities. Only an entry's own key decides about its slot.
+    other_keys: OtherKeys,
+    other_key_count: usize,
     /// Each key's jobs in order.
     by_key: JobsByKey,
     /// The jobs that may run and that this process has not taken, by slot. Each has the mark at which it became ready.
@@ -90,6 +96,8 @@ impl Backlog {
     pub(super) fn new(mark: Mark, planted: Planted) -> Self {
         Self {
             jobs: BTreeMap::new(),
+            other_keys: OtherKeys::new(),
+            other_key_count: 0,
             by_key: JobsByKey::default(),
             ready: std::array::from_fn(|_| BTreeMap::new()),
             mark,
@@ -126,13 +134,29 @@ impl Backlog {
         self.by_key.get(&key).and_then(VecDeque::front).is_some_and(|(due_at, _)| *due_at < id)
     }
 
-    pub fn is_first_of_its_key(&self, id: TransactionId) -> bool {
-        self.entry(id).is_some_and(|it| self.by_key[&it.key].front() == Some(&(it.due_at, id)))
+    pub fn is_first_of_its_keys(&self, id: TransactionId) -> bool {
+        self.entry(id).is_some_and(|Entry { key, due_at, .. }| {
+            let mut keys = [&key].into_iter().chain(self.other_keys.get(&id).into_iter().flatten());
+            keys.all(|key| self.by_key[key].front() == Some(&(due_at, id)))
+        })
+    }
+
+    pub(super) fn other_keys(&self) -> &OtherKeys {
+        &self.other_keys
+    }
+
+    pub(super) fn other_key_count(&self) -> usize {
+        self.other_key_count
+    }
+
+    /// The job's transaction, if it is in memory.
+    pub fn cached(&self, id: TransactionId) -> Option<Record> {
+        self.cache.get(id)
     }
 
     /// An estimate of the memory in use.
     pub fn bytes(&self) -> usize {
-        self.cache.bytes() + self.jobs.len() * BYTES_PER_JOB
+        self.cache.bytes() + (self.jobs.len() + self.other_key_count / 2) * BYTES_PER_JOB
     }
 
     pub fn failures(&self) -> &BTreeMap<TransactionId, Failure> {
@@ -183,24 +207,43 @@ impl Backlog {
     }
 
     pub(super) fn insert(&mut self, id: TransactionId, entry: Entry, transaction: Option<Record>) {
+        self.insert_with_keys(id, entry, Vec::new(), transaction);
+    }
+
+    pub(super) fn insert_with_keys(
+        &mut self,
+        id: TransactionId,
+        entry: Entry,
+        other_keys: Vec<u64>,
+        transaction: Option<Record>,
+    ) {
         if let Some(transaction) = transaction.filter(|_| !self.is_short_of_memory) {
             self.cache.insert(transaction, self.jobs.len());
         }
         self.events += usize::from(entry.source == Source::Event);
         self.jobs.insert(id, entry);
-        let of_key = self.by_key.entry(entry.key).or_default();
         let position = (entry.due_at, id);
-        let first = of_key.front().copied();
-        of_key.insert(of_key.partition_point(|other| *other < position), position);
-        if first.is_none_or(|first| position < first) {
-            // The scan may add an event before a timer or message of the same key.
-            if let Some(first) = first {
-                self.ready[slot_of(entry.key)].remove(&first);
+        let mut is_first = true;
+        for key in [&entry.key].into_iter().chain(&other_keys) {
+            let of_key = self.by_key.entry(*key).or_default();
+            let first = of_key.front().copied();
+            of_key.insert(of_key.partition_point(|other| *other < position), position);
+            match first {
+                // The scan may add an event before a timer or message of the same key.
+                Some(first) if position < first => {
+                    self.ready[slot_of(self.jobs[&first.1].key)].remove(&first);
+                }
+                Some((_, first)) => {
+                    is_first &= self.planted.has(WorkerBug::JobsOutOfOrder) && self.is_held(first);
+                }
+                None => {}
             }
-            self.offer(entry.key, position);
-        } else if self.planted.has(WorkerBug::JobsOutOfOrder)
-            && first.is_some_and(|it| self.is_held(it.1))
-        {
+        }
+        if !other_keys.is_empty() {
+            self.other_key_count += other_keys.len();
+            self.other_keys.insert(id, other_keys);
+        }
+        if is_first {
             self.offer(entry.key, position);
         }
     }
@@ -213,16 +256,27 @@ impl Backlog {
         self.cache.trim(self.jobs.first_key_value().map(|(oldest, _)| *oldest));
         self.events -= usize::from(entry.source == Source::Event);
         let position = (entry.due_at, id);
-        let of_key = self.by_key.entry(entry.key).or_default();
-        of_key.remove(of_key.partition_point(|other| *other < position));
         self.ready[slot_of(entry.key)].remove(&position);
-        match of_key.front() {
-            // The removed job was the first of its key, so its successor may run.
-            Some(&next) if next > position => self.offer(entry.key, next),
-            Some(_) => {}
-            None => _ = self.by_key.remove(&entry.key),
-        }
+        let other_keys = self.other_keys.remove(&id).unwrap_or_default();
+        self.other_key_count -= other_keys.len();
+        let mut successors =
+            Vec::from_iter(other_keys.iter().filter_map(|it| self.leave(*it, position)));
+        successors.sort_unstable();
+        successors.dedup();
+        let own = self.leave(entry.key, position);
+        successors.into_iter().chain(own).for_each(|next| self.release(next));
         Some(entry)
+    }
+
+    /// Takes a job out of one key's order. If it was the first, returns its successor.
+    fn leave(&mut self, key: u64, position: Position) -> Option<TransactionId> {
+        let of_key = self.by_key.entry(key).or_default();
+        of_key.remove(of_key.partition_point(|other| *other < position));
+        let next = of_key.front().copied();
+        if next.is_none() {
+            self.by_key.remove(&key);
+        }
+        next.filter(|next| *next > position).map(|(_, id)| id)
     }
 
     pub(super) fn fail(&mut self, id: TransactionId, failure: Failure) {
@@ -297,7 +351,7 @@ impl Backlog {
     /// Offers a job again, if it may run.
     pub(crate) fn release(&mut self, id: TransactionId) {
         if let Some(Entry { key, due_at, .. }) =
-            self.entry(id).filter(|_| self.is_first_of_its_key(id))
+            self.entry(id).filter(|_| self.is_first_of_its_keys(id))
         {
             self.offer(key, (due_at, id));
         }

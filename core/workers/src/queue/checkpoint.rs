@@ -8,7 +8,7 @@ use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::time::WallTime;
 
-use super::backlog::{Entry, Failure};
+use super::backlog::{Entry, Failure, OtherKeys};
 use super::claims::Claims;
 use super::definitions::{Definition, Definitions, Selection};
 use super::format::{self, CheckpointHead, Format, KeyHash, MemberId, Sent};
@@ -22,6 +22,8 @@ pub struct Checkpoint {
     pub extension: Extension,
     /// Only format 3 has it, between the two parts.
     pub exact_keys_after: Option<Mark>,
+    /// The optional third part, which 0.3 added. Older releases ignore it, and order each job by one key.
+    pub other_keys: OtherKeys,
 }
 
 /// The first part of a checkpoint. Release 0.1.2 wrote only this part.
@@ -58,25 +60,35 @@ impl Checkpoint {
             base: Base { original: selection, mark, scanned, ..Base::default() },
             extension: Extension { original_version: version, changes, ..Extension::default() },
             exact_keys_after,
+            other_keys: OtherKeys::new(),
         }
     }
 
     pub fn encode(&self) -> Bytes {
-        let Self { base, extension, exact_keys_after } = self;
-        match exact_keys_after {
+        let Self { base, extension, exact_keys_after, other_keys } = self;
+        let encoded = match exact_keys_after {
             Some(mark) => format::encode(Format::ExactKeys, &(base, mark), extension),
-            None if extension.changes.is_empty() => format::encode(Format::First, base, extension),
+            None if extension.changes.is_empty() => {
+                return format::encode(Format::First, base, extension);
+            }
             None => format::encode(Format::Definitions, base, extension),
+        };
+        if other_keys.is_empty() || *extension == Extension::default() {
+            return encoded;
         }
+        postcard::to_extend(other_keys, Vec::from(encoded)).expect("a map can be encoded").into()
     }
 
     pub fn decode(data: &[u8]) -> Result<Self, String> {
-        if data.first() == Some(&(Format::ExactKeys as u8)) {
-            let ((base, mark), extension) = format::decode(data)?;
-            return Ok(Self { base, extension, exact_keys_after: Some(mark) });
-        }
-        let (base, extension) = format::decode(data)?;
-        Ok(Self { base, extension, exact_keys_after: None })
+        let (base, exact_keys_after, extension, rest) = match data.first() {
+            Some(format) if *format == Format::ExactKeys as u8 => {
+                let ((base, mark), extension, rest) = format::decode_start(data)?;
+                (base, Some(mark), extension, rest)
+            }
+            _ => format::decode_start(data).map(|(base, it, rest)| (base, None, it, rest))?,
+        };
+        let (other_keys, _) = format::take_optional(rest)?;
+        Ok(Self { base, extension, exact_keys_after, other_keys })
     }
 
     /// Leaves out the applications' errors that releases up to 0.1.5 have stored.

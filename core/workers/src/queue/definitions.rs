@@ -22,10 +22,16 @@ use super::json_key::{self, UnreadableKey};
 
 const CHANGE_PREFIX: &str = "waltz-change:";
 const ALL_CHANGES: &str = "*";
+/// The label with the key of the first entity that a transaction changes. `key.1` and so on have the others.
+const FIRST_ENTITY: &str = "key.0";
 
 /// The event that stands for a subscription to a type of change, or with `None` to all. It ignores a version in the name.
 pub fn change_event(kind: &str, name: Option<&str>) -> String {
     format!("{CHANGE_PREFIX}{kind}/{}", name.map_or(ALL_CHANGES, without_version))
+}
+
+pub(crate) fn is_change_event(event: &str) -> bool {
+    event.starts_with(CHANGE_PREFIX)
 }
 
 /// Returns `Placed` for `Placed.v2`.
@@ -214,6 +220,17 @@ impl Definitions {
     /// empty key. Returns `None` for an event of a worker without a key, and if the key can't be read.
     pub fn key_of<'a>(&self, job: &RecordView<'a>) -> Option<Cow<'a, str>> {
         self.read_key(job).ok().flatten()
+    }
+
+    /// If the worker orders jobs by entity, returns all entities that a job's transaction changes, each with the `N` of its
+    /// label `key.N`.
+    pub(super) fn entities_of<'a>(
+        &self,
+        job: &RecordView<'a>,
+    ) -> impl Iterator<Item = (u32, &'a str)> {
+        let is_by_entity = self.at(job.id()).0.key.as_deref() == Some(FIRST_ENTITY);
+        let labels = is_by_entity.then(|| job.labels().iter()).into_iter().flatten();
+        labels.filter_map(|(name, key)| Some((name.strip_prefix("key.")?.parse().ok()?, key)))
     }
 
     pub(super) fn read_key<'a>(

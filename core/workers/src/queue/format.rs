@@ -403,13 +403,28 @@ pub(super) fn encode<E: Serialize + Default + PartialEq>(
 pub fn decode<T: DeserializeOwned, E: DeserializeOwned + Default>(
     data: &[u8],
 ) -> Result<(T, E), String> {
+    decode_start(data).map(|(value, extension, _)| (value, extension))
+}
+
+/// Decodes a part that is left out if it equals its default. Also returns the bytes after it.
+pub(super) fn take_optional<T: DeserializeOwned + Default>(
+    data: &[u8],
+) -> Result<(T, &[u8]), String> {
+    match data {
+        [] => Ok((T::default(), data)),
+        _ => postcard::take_from_bytes(data).map_err(|error| error.to_string()),
+    }
+}
+
+/// Like [`decode`], and also returns the bytes after the extension.
+pub(super) fn decode_start<T: DeserializeOwned, E: DeserializeOwned + Default>(
+    data: &[u8],
+) -> Result<(T, E, &[u8]), String> {
     match data.split_first() {
-        Some((FIRST_FORMAT..=NEWEST_FORMAT, rest)) => postcard::take_from_bytes(rest)
-            .and_then(|(value, rest)| match rest {
-                [] => Ok((value, E::default())),
-                rest => Ok((value, postcard::from_bytes(rest)?)),
-            })
-            .map_err(|error| error.to_string()),
+        Some((FIRST_FORMAT..=NEWEST_FORMAT, rest)) => {
+            let (value, rest) = postcard::take_from_bytes(rest).map_err(|it| it.to_string())?;
+            take_optional(rest).map(|(extension, rest)| (value, extension, rest))
+        }
         Some((format, _)) => Err(format!(
             "it has format {format}, and this client reads up to {NEWEST_FORMAT}; upgrade the client"
         )),

@@ -27,6 +27,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use bytes::Bytes;
 use waltz_protocol::id::{Mark, PartitionId, TransactionId};
 use waltz_protocol::planted::Planted;
 use waltz_protocol::query::Query;
@@ -53,6 +54,10 @@ const SMALLEST_WINDOW: usize = 256;
 const ENTRY_BYTES: usize = 16;
 
 pub const MALFORMED: &str = "this timer or message lacks a valid label or lock; discard it";
+
+/// Takes a transaction's data. Returns for each change the `N` of its entity's label `key.N`, and its stored name if that
+/// is evident. Returns `None` if the data is no batch of changes.
+pub type ReadChanges = fn(&Bytes) -> Option<Vec<(u32, Option<String>)>>;
 
 /// A search for events. One definition applies to its whole range.
 #[derive(Debug)]
@@ -105,12 +110,14 @@ pub struct Queue {
     pub(crate) checkpoint_parts: u64,
     /// How many events are normally kept in memory.
     pub(crate) window: usize,
+    /// The driver sets it, because it knows the format of changes.
+    pub read_changes: ReadChanges,
     pub(crate) planted: Planted,
 }
 
 impl Queue {
     pub fn new(name: Name, stored: Checkpoint, window: usize, planted: Planted) -> Self {
-        let Checkpoint { base, extension, exact_keys_after } = stored;
+        let Checkpoint { base, extension, exact_keys_after, mut other_keys } = stored;
         let mut timers: BTreeMap<_, _> =
             base.pending.iter().map(|(timer, key)| (*key, *timer)).collect();
         let mut backlog = Backlog::new(base.mark, planted);
@@ -119,7 +126,8 @@ impl Queue {
             if let Source::Timer(key) = entry.source {
                 timers.insert(key, (WallTime(0), id));
             }
-            backlog.insert(id, entry, None);
+            let keys = distinct_from(entry.key, other_keys.remove(&id).unwrap_or_default());
+            backlog.insert_with_keys(id, entry, keys, None);
         }
         let original = Definition { selection: base.original, version: extension.original_version };
         let definitions =
@@ -149,6 +157,7 @@ impl Queue {
             finished: 0,
             checkpoint_parts: 0,
             window,
+            read_changes: |_| None,
             planted,
         };
         queue.lift_barriers();
@@ -179,7 +188,12 @@ impl Queue {
             outbox: self.outbox.clone(),
             inbox: self.inbox.clone(),
         };
-        Checkpoint { base, extension, exact_keys_after }
+        Checkpoint {
+            base,
+            extension,
+            exact_keys_after,
+            other_keys: self.backlog.other_keys().clone(),
+        }
     }
 
     /// Whether a job is unfinished and not parked.
@@ -298,8 +312,11 @@ impl Queue {
         if self.planted.has(WorkerBug::CheckpointIgnoresItsSize) {
             return self.size() / 4;
         }
-        self.size()
-            + (self.backlog.failures().len() + self.backlog.error_bytes() / ENTRY_BYTES) as u64
+        let backlog = &self.backlog;
+        // If a pending timer cost as much as its record, a log of timers would never get a checkpoint.
+        let timers = self.pending.len() as u64;
+        let failures = backlog.failures().len() + backlog.error_bytes() / ENTRY_BYTES;
+        self.size() - timers + timers / 3 + (failures + backlog.other_key_count() / 8) as u64
     }
 
     /// The deadline and key of the next timer.
@@ -452,7 +469,33 @@ impl Queue {
         // unreadable, which is parked when its turn comes.
         let key =
             self.definitions.key_of(&event.view()).map_or(mix(id.0), |key| KeyHash::of(&key).0);
-        self.backlog.insert(id, Entry { key, due_at: id, source: Source::Event }, Some(event));
+        let others = distinct_from(key, self.other_keys(&event));
+        let entry = Entry { key, due_at: id, source: Source::Event };
+        self.backlog.insert_with_keys(id, entry, others, Some(event));
+    }
+
+    /// The keys of the entities whose changes in a transaction may be jobs. An entity that has only other changes, such as
+    /// the fee account of every payment, must not put all jobs in one line.
+    fn other_keys(&self, event: &Record) -> Vec<u64> {
+        let view = event.view();
+        let mut entities =
+            Vec::from_iter(self.definitions.entities_of(&view).filter(|it| it.0 > 0));
+        if entities.is_empty() || self.planted.has(WorkerBug::OrderByFirstEntity) {
+            return Vec::new();
+        }
+        let (selection, kind) =
+            (self.definitions.at(event.id()).0, event.event().unwrap_or_default());
+        if selection.has_subscription(kind)
+            && let Some(changes) = (self.read_changes)(&event.data())
+        {
+            let is_job = |name: &Option<String>| {
+                name.as_ref().is_none_or(|it| selection.has_change(kind, it))
+            };
+            let wanted =
+                BTreeSet::from_iter(changes.iter().filter(|it| is_job(&it.1)).map(|it| it.0));
+            entities.retain(|(index, _)| wanted.contains(index));
+        }
+        entities.into_iter().map(|(_, key)| KeyHash::of(key).0).collect()
     }
 
     fn cancel(&mut self, key: KeyHash) {
@@ -587,7 +630,8 @@ impl Queue {
         };
     }
 
-    fn finish(&mut self, job: TransactionId) {
+    /// Also lets a listing leave out a job that has nothing for a handler, in its own copy of the state.
+    pub fn finish(&mut self, job: TransactionId) {
         self.claims.remove(&job);
         self.finished += 1;
         match self.backlog.remove(job) {
@@ -596,4 +640,12 @@ impl Queue {
             _ => {}
         }
     }
+}
+
+/// Sorts keys, and removes duplicates and the job's own key.
+fn distinct_from(own: u64, mut keys: Vec<u64>) -> Vec<u64> {
+    keys.retain(|key| *key != own);
+    keys.sort_unstable();
+    keys.dedup();
+    keys
 }

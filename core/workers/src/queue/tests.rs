@@ -11,7 +11,7 @@ use waltz_protocol::record::{NewRecord, RecordView, append_with_id};
 use waltz_protocol::time::WallTime;
 
 use super::Queue;
-use super::checkpoint::Checkpoint;
+use super::checkpoint::{Base, Checkpoint, Extension};
 use super::claims::{Note, Watch};
 use super::definitions::{Definition, Definitions, Relation, Selection};
 use super::envelope::Envelope;
@@ -171,6 +171,31 @@ fn a_checkpoint_of_format_2_is_upgraded_and_format_3_keeps_its_bytes() {
     assert_eq!(hex(&stored), include_str!("golden/version-3.hex"));
     assert_eq!(load(&stored[1]).checkpoint(), after);
     assert_eq!(after.exact_keys_after, Some(record.id().mark()));
+}
+
+#[test]
+fn a_job_waits_for_each_of_its_entities_also_after_a_checkpoint_that_keeps_its_bytes() {
+    let mut queue = queue_of(definition(&["order"], "key.0", 0), 16);
+    commit(&mut queue, define(definition(&["order"], "key.0", 0)));
+    let change = |keys: &[&str]| {
+        let labels = keys.iter().enumerate().map(|(index, key)| (format!("key.{index}"), key));
+        labels.fold(Request::new("").event("order"), |it, (name, key)| it.label(name, *key))
+    };
+    for keys in [&["employer", "ada"][..], &["ada", "landlord"], &["landlord"], &["bo"]] {
+        commit(&mut queue, change(keys));
+    }
+    let stored = queue.checkpoint().encode();
+    assert_eq!(hex(std::slice::from_ref(&stored)), include_str!("golden/other-keys.hex"));
+    // This is how 0.2.0 reads it.
+    let (base, _): (Base, Extension) = super::format::decode(&stored).unwrap();
+    assert_eq!(base, queue.checkpoint().base);
+    for mut queue in [load(&stored), queue] {
+        assert_eq!([(); 3].map(|()| take(&mut queue)), [Some(1), Some(4), None]);
+        for job in 1..3 {
+            commit(&mut queue, progress(1, vec![Step::Done(TransactionId(job))]));
+            assert_eq!([(); 2].map(|()| take(&mut queue)), [Some(job + 1), None]);
+        }
+    }
 }
 
 fn exact_keys() -> Request {

@@ -8,6 +8,7 @@ mod handlers;
 mod log;
 mod oracle;
 mod partitions;
+mod progress;
 mod races;
 mod scenarios;
 mod schedule;
@@ -56,6 +57,9 @@ const DETECTIONS: &[(WorkerBug, Scenario, &str)] = &[
     (WorkerBug::IgnoreCrashes, Scenario::Poison, "keeps killing"),
     (WorkerBug::IsolationKeepsJobs, Scenario::Poison, "during an isolation"),
     (WorkerBug::RetryInOneProcess, Scenario::BrokenProcess, "although it can succeed"),
+    (WorkerBug::BorrowerLendsBack, Scenario::Joins, "stands still"),
+    (WorkerBug::JobWaitsForRest, Scenario::SharedDatabase, "stands still"),
+    (WorkerBug::OrderByFirstEntity, Scenario::Transfers, "overtakes an earlier job"),
     (WorkerBug::CloseIsCrash, Scenario::Deployment, "is evicted although"),
     (WorkerBug::CloseDropsTriedResult, Scenario::Deployment, "loses a result"),
     (WorkerBug::EveryJoinCallsRoll, Scenario::Crowd, "nearly every join"),
@@ -98,6 +102,13 @@ fn no_rule_is_broken() {
 #[test]
 fn an_exhausted_job_may_be_parked_when_its_process_is_killed() {
     assert_eq!(violation(Scenario::Exhaustion, 45, Planted::NONE), None);
+}
+
+#[test]
+fn a_log_of_timers_gets_checkpoints() {
+    let timers = (0..400).map(|key| format!("> timer t{key} after=900000\n> run for=5\n"));
+    let script = format!("> world\n> start a\n{}> expect replay=150", String::from_iter(timers));
+    script::play(&script, Planted::NONE, false);
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::log::Log;
 
 /// The event of a job's result. Its data is the job's number, as in the job's own transaction.
 pub(crate) const RESULT: &str = "result";
+/// The worker's key. It orders an event by the key of its second entity too.
+pub(crate) const KEY_LABEL: &str = "key.0";
 /// The event that only release 2 of the worker has. Release 1 has `order`.
 pub(crate) const NEW_EVENT: &str = "refund";
 /// A result with this label has changed the one entity, which had so many changes when the handler read it.
@@ -105,6 +107,7 @@ pub(crate) struct Job {
     pub(crate) partition: PartitionId,
     pub(crate) id: TransactionId,
     pub(crate) key: String,
+    pub(crate) other_key: Option<String>,
     pub(crate) behaviour: Behaviour,
     pub(crate) duration: Duration,
     pub(crate) state: State,
@@ -115,6 +118,12 @@ pub(crate) struct Job {
     pub(crate) failures: u32,
     /// Whether the function that ends an exhausted job has started.
     pub(crate) is_exhausted: bool,
+}
+
+impl Job {
+    fn keys(&self) -> impl Iterator<Item = &String> {
+        [&self.key].into_iter().chain(&self.other_key)
+    }
 }
 
 /// The number of the job that an event, timer, message, delivery or result belongs to.
@@ -157,21 +166,34 @@ impl Oracle {
         self.partitions[partition.0 as usize].has_new_event
     }
 
+    pub(crate) fn work_since_checkpoint(&self) -> usize {
+        self.partitions.iter().map(|it| it.work).sum()
+    }
+
     pub(crate) fn first_unfinished(&self) -> Option<usize> {
+        self.unfinished().next()
+    }
+
+    /// The jobs that are neither done nor parked, and wait for no operator.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = usize> {
         // A kill can park an exhausted job, and with it the later jobs of its key.
         let waits_for_operator = |number| {
             self.ends_exhausted && self.predecessors(number).any(|it| it.state == State::Parked)
         };
         let is_unfinished = |number: &usize| self.jobs[*number].state == State::Unfinished;
-        (0..self.jobs.len()).filter(is_unfinished).find(|number| !waits_for_operator(*number))
+        (0..self.jobs.len())
+            .filter(is_unfinished)
+            .filter(move |number| !waits_for_operator(*number))
     }
 
-    /// The earlier jobs with the same key.
+    /// The earlier jobs with one of the same keys.
     fn predecessors(&self, number: usize) -> impl Iterator<Item = &Job> {
         let job = &self.jobs[number];
         let earlier = self.jobs[..number].iter();
-        earlier
-            .filter(|it| it.kind == job.kind && it.partition == job.partition && it.key == job.key)
+        let shares_key = |it: &Job| it.keys().any(|key| job.keys().any(|own| own == key));
+        earlier.filter(move |it| {
+            it.kind == job.kind && it.partition == job.partition && shares_key(it)
+        })
     }
 
     /// A handler starts, in a process whose application has applied `applied`.

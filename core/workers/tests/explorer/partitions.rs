@@ -25,6 +25,9 @@ const RETRY_WAIT: Duration = Duration::from_millis(100);
 /// The time that the queue gets to see a new checkpoint.
 const CHECKPOINT_FEED_WAIT: Duration = Duration::from_millis(20);
 
+/// The longest rest of an observer's feed.
+const REST: Duration = Duration::from_secs(1);
+
 /// One partition in one process.
 #[derive(Debug)]
 pub(crate) struct Mount {
@@ -210,6 +213,15 @@ impl World {
             && !std::mem::replace(&mut self.mount(process, partition).is_applying, true)
         {
             let lag = self.random.between(longest / 2, longest);
+            let rest = if self.processes[process].options.rests { REST } else { Duration::ZERO };
+            self.after(rest + lag, process, Event::Apply(partition));
+        }
+    }
+
+    pub(crate) fn hurry(&mut self, process: ProcessId, partition: PartitionId, mark: Mark) {
+        assert!(mark <= self.log(partition).end(), "only committed records are awaited");
+        if self.processes[process].options.rests {
+            let lag = self.delay();
             self.after(lag, process, Event::Apply(partition));
         }
     }
@@ -256,7 +268,7 @@ impl World {
             return;
         }
         if self.chance(self.faults.reloads) {
-            self.oracle.has_had_fault = true;
+            self.note_fault(RETRY_WAIT);
             self.unload(process, partition);
             return self.start_task(process, partition, RETRY_WAIT, Task::Load);
         }

@@ -30,6 +30,12 @@ pub(crate) enum Scenario {
     BrokenProcess,
     /// A rolling deployment without faults, whose closes interrupt long jobs or wait for slow trials.
     Deployment,
+    /// Jobs in parts fail with few attempts, while further processes join.
+    Joins,
+    /// Processes share a database, and their feeds rest.
+    SharedDatabase,
+    /// Jobs that have the keys of two entities, while processes are replaced.
+    Transfers,
     /// Many processes join one by one.
     Crowd,
     /// A release with a new event is rolled out and back, while a partition may be unavailable.
@@ -43,7 +49,7 @@ pub(crate) enum Scenario {
 }
 
 impl Scenario {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::Storm,
         Self::Trials,
         Self::Databases,
@@ -56,6 +62,9 @@ impl Scenario {
         Self::Poison,
         Self::BrokenProcess,
         Self::Deployment,
+        Self::Joins,
+        Self::SharedDatabase,
+        Self::Transfers,
         Self::Crowd,
         Self::Rollback,
         Self::Restore,
@@ -84,6 +93,9 @@ impl Scenario {
             Self::Poison => script.poison(),
             Self::BrokenProcess => script.broken_process(),
             Self::Deployment => script.deployment(),
+            Self::Joins => script.joins(),
+            Self::SharedDatabase => script.shared_database(),
+            Self::Transfers => script.transfers(),
             Self::Crowd => script.crowd(),
             Self::Rollback => script.rollback(),
             Self::Restore => script.restore(),
@@ -334,6 +346,47 @@ impl Script {
             self.add(format!("start p{next} {options}"));
             self.run(0, 100);
             self.add(format!("close p{} {close}", next - 1));
+        }
+    }
+
+    fn joins(&mut self) {
+        let attempts = self.one_of(&[2, 2, 3, 4]);
+        let mut processes = 0;
+        for _ in 0..16 {
+            if processes < 2 || processes < 5 && self.below(6) == 0 {
+                self.add(format!("start p{processes} attempts={attempts}"));
+                processes += 1;
+            }
+            let behaviour = self.one_of(&["has-parts", "has-parts", "flaky"]);
+            self.event(&format!("does={behaviour}"));
+            self.lone_event("does=fails");
+            self.run(0, 100);
+        }
+    }
+
+    fn shared_database(&mut self) {
+        for number in 0..=self.below(3) {
+            self.add(format!("start p{number} database-lag=8 rests attempts=3"));
+        }
+        for _ in 0..12 {
+            let behaviour = self.one_of(&["succeeds", "flaky", "has-parts"]);
+            self.event(&format!("does={behaviour}"));
+            self.run(0, 40);
+        }
+    }
+
+    fn transfers(&mut self) {
+        self.add("start p0");
+        for next in 1..5 {
+            self.add(format!("start p{next}"));
+            for _ in 0..12 {
+                let other = self.below(8);
+                let behaviour = self.one_of(&["succeeds", "flaky"]);
+                self.event(&format!("also=k{other} does={behaviour} takes=5"));
+                self.run(0, 40);
+            }
+            let end = self.one_of(&["close", "kill"]);
+            self.add(format!("{end} p{}", next - 1));
         }
     }
 

@@ -7,15 +7,16 @@
 //! | `kill NAME`, `pause NAME for=TIME` | |
 //! | `close NAME [within=TIME] [clean]` | with `clean`, the close must not give up a job or lose a result |
 //! | `rewind NAME` | its database loses all transactions, without telling anybody |
-//! | `event KEY [refund] [imported]`, `timer KEY after=TIME`, `message KEY to=N` | appends a job; each takes `[in=0] [does=succeeds] [takes=1]` |
+//! | `event KEY [refund] [imported] [also=KEY]`, `timer KEY after=TIME`, `message KEY to=N` | appends a job; each takes `[in=0] [does=succeeds] [takes=1]` |
 //! | `cancel job=N` | cancels a timer; jobs are numbered from 0 |
 //! | `faults [appends=N] [pauses=N] [cancellations=N] [reloads=N]` | sets all of [`Faults`] |
 //! | `unavailable in=N`, `available in=N` | whether processes can load the partition |
 //! | `backup`, `restore` | a restore kills all processes |
 //! | `schedule pause`, `resume`, `trigger` or `old-version after=TIME` | changes the schedule |
 //! | `run for=TIME` | |
-//! | `finish` | runs until every job is done or parked, and the schedule has caught up |
+//! | `finish` | runs until every job is done or parked, under the rule of [`Progress`], and the schedule has caught up |
 //! | `quiet` | checks that the processes stop appending |
+//! | `expect replay=N` | checks that at most so many records and jobs follow the newest checkpoint |
 //! | `expect every=TIME` | checks the schedule's interval |
 
 use std::time::Duration;
@@ -32,7 +33,8 @@ use waltz_workers::schedules::Operation;
 use waltz_workers::{Policy, Record, Request};
 
 use crate::log::{OVERSIZED, WORKER};
-use crate::oracle::{Behaviour, Job, Kind, NEW_EVENT, RESULT, State};
+use crate::oracle::{Behaviour, Job, KEY_LABEL, Kind, NEW_EVENT, RESULT, State};
+use crate::progress::Progress;
 use crate::world::{Faults, LEASE, Options, ProcessId, World};
 
 /// How long `finish` waits, in simulated time.
@@ -131,7 +133,10 @@ impl World {
                 };
             }
             "unavailable" => _ = self.unavailable.insert(command.partition("in")),
-            "available" => _ = self.unavailable.remove(&command.partition("in")),
+            "available" => {
+                self.unavailable.remove(&command.partition("in"));
+                self.faults_end_at = self.faults_end_at.max(self.now);
+            }
             "backup" => self.backup = Some((self.logs.clone(), self.oracle.clone())),
             "restore" => self.restore(),
             "schedule" if command.has("pause") => self.operate_schedule(Operation::Pause),
@@ -143,6 +148,10 @@ impl World {
             "run" => self.run_for(command.time("for").unwrap()),
             "finish" => self.run_until_finished(),
             "quiet" => self.expect_quiet(),
+            "expect" if let Some(most) = command.number("replay") => {
+                let work = self.oracle.work_since_checkpoint();
+                assert!(work as u64 <= most, "a start has to replay {work} records and jobs");
+            }
             "expect" => assert_eq!(
                 self.schedule.interval(),
                 command.time("every"),
@@ -175,6 +184,7 @@ impl World {
                 hands_out_exhausted: command.has("ends-exhausted"),
             },
             database_lag: command.time("database-lag"),
+            rests: command.has("rests"),
             trial_time: command.time("trial"),
             is_broken: command.has("broken"),
             is_upgraded: command.has("upgraded"),
@@ -209,7 +219,10 @@ impl World {
             }
             _ => {
                 let name = if command.has(NEW_EVENT) { NEW_EVENT } else { "order" };
-                let mut event = Request::new(number).event(name).label("customer", &key);
+                let mut event = Request::new(number).event(name).label(KEY_LABEL, &key);
+                if let Some(other) = command.text("also") {
+                    event = event.label("key.1", other);
+                }
                 if command.has("imported") {
                     event = event
                         .label(IMPORT_LABEL, "rows")
@@ -230,6 +243,7 @@ impl World {
             partition,
             id,
             key,
+            other_key: command.text("also").map(str::to_owned),
             behaviour,
             duration,
             state,
@@ -254,15 +268,19 @@ impl World {
         // The appends of the dead processes must not reach the restored log.
         self.run_for(LEASE);
         (self.logs, self.oracle) = self.backup.take().expect("there is a backup");
-        self.oracle.has_had_fault = true;
+        self.note_fault(Duration::ZERO);
         self.job_ids.split_off(&self.oracle.jobs.len());
     }
 
     fn run_until_finished(&mut self) {
         let deadline = self.now + FINISH_TIMEOUT;
+        let mut progress = Progress::new(self);
         while let Some(number) = self.oracle.first_unfinished() {
             assert!(self.now < deadline, "job {number} is neither finished nor parked");
-            self.run_for(FINISH_INTERVAL);
+            for _ in 0..5 {
+                self.run_for(FINISH_INTERVAL / 5);
+                progress.check(self);
+            }
         }
         let date = self.date();
         while self.schedule.next_run().is_some_and(|next| next <= date) {

@@ -17,7 +17,7 @@ use waltz_workers::{
 
 use crate::handlers::Thread;
 use crate::log::{Log, WORKER};
-use crate::oracle::{NEW_EVENT, Oracle, PARTS};
+use crate::oracle::{KEY_LABEL, NEW_EVENT, Oracle, PARTS};
 use crate::partitions::{Mount, Task};
 use crate::schedule::{ScheduleOracle, Scheduler};
 
@@ -38,6 +38,8 @@ pub(crate) struct Options {
     pub(crate) policy: Policy,
     /// The longest time that its database takes to apply a transaction, if it has one.
     pub(crate) database_lag: Option<Duration>,
+    /// Whether its feed rests before it applies, unless it is told to hurry. An observer of a shared database does that.
+    pub(crate) rests: bool,
     /// The time that the trial of a result takes, if it has trials.
     pub(crate) trial_time: Option<Duration>,
     /// Whether it fails every job.
@@ -62,7 +64,7 @@ impl Options {
         let changes = PARTS.iter().take(self.changes.unwrap_or(0));
         let changes = changes.map(|index| change_event("order", Some(&index.to_string())));
         let events = events.iter().map(|event| event.to_string()).chain(changes).collect();
-        Definition { selection: Selection { events, key: Some("customer".to_owned()) }, version: 0 }
+        Definition { selection: Selection { events, key: Some(KEY_LABEL.to_owned()) }, version: 0 }
     }
 }
 
@@ -139,6 +141,7 @@ pub(crate) struct World {
     /// Whether delays and the ways of reading the log vary. They don't in transcripts.
     pub(crate) has_jitter: bool,
     pub(crate) faults: Faults,
+    pub(crate) faults_end_at: Time,
     pub(crate) logs: Vec<Log>,
     /// The partitions that no process can load.
     pub(crate) unavailable: BTreeSet<PartitionId>,
@@ -165,6 +168,7 @@ impl World {
             now: Time::ZERO,
             has_jitter: false,
             faults: Faults::default(),
+            faults_end_at: Time::ZERO,
             logs: (0..partitions).map(PartitionId).map(Log::new).collect(),
             unavailable: BTreeSet::new(),
             processes: Vec::new(),
@@ -224,6 +228,19 @@ impl World {
 
     pub(crate) fn tell_of(&mut self, process: ProcessId, line: impl FnOnce() -> String) {
         self.tell(|world| format!("{} {}", world.processes[process].options.name, line()));
+    }
+
+    /// Whether a live process runs a handler, tries a result, or applies to a database that does not rest.
+    pub(crate) fn is_working(&self) -> bool {
+        let mut events = self.events.values().filter(|(it, _)| self.processes[*it].is_alive);
+        events.any(|(process, event)| {
+            let Process { threads, options, .. } = &self.processes[*process];
+            match event {
+                Event::Thread(thread) => matches!(threads[*thread], Thread::Runs { .. }),
+                Event::Apply(_) => !options.rests,
+                event => matches!(event, Event::Tried(..)),
+            }
+        })
     }
 
     pub(crate) fn run_for(&mut self, time: Duration) {
@@ -291,13 +308,19 @@ impl World {
         }
     }
 
-    pub(crate) fn kill(&mut self, process: ProcessId) {
+    /// A fault begins, and lasts for this time.
+    pub(crate) fn note_fault(&mut self, time: Duration) {
         self.oracle.has_had_fault = true;
+        self.faults_end_at = self.faults_end_at.max(self.now + time);
+    }
+
+    pub(crate) fn kill(&mut self, process: ProcessId) {
+        self.note_fault(Duration::ZERO);
         self.processes[process].is_alive = false;
     }
 
     pub(crate) fn pause(&mut self, process: ProcessId, time: Duration) {
-        self.oracle.has_had_fault = true;
+        self.note_fault(time);
         self.processes[process].paused_until = self.now + time;
     }
 
@@ -319,6 +342,7 @@ impl World {
                     self.start_io(process, polled.expect("only a poll starts I/O"), io)
                 }
                 Effect::Wake(partition) => self.poll_within(process, partition, Duration::ZERO),
+                Effect::Hurry(partition, mark) => self.hurry(process, partition, mark),
                 Effect::JobReady => self.wake_one_thread(process),
                 Effect::Proceed(attempt) => self.on_proceed(process, attempt),
                 Effect::Answer(attempt, answer) => self.on_answer(process, attempt, answer),
@@ -373,7 +397,7 @@ impl World {
         if !self.chance(self.faults.appends) {
             return self.append(process, partition, append);
         }
-        self.oracle.has_had_fault = true;
+        self.note_fault(Duration::ZERO);
         if self.chance(2) {
             self.append(process, partition, append);
             return AppendOutcome::InDoubt;

@@ -224,7 +224,7 @@ public final class Entities<S, C> {
         return states;
     }
 
-    private C decode(byte[] change, Transaction transaction) {
+    C decode(byte[] change, Transaction transaction) {
         int partition = transaction.getPartitionId();
         long id = transaction.transactionId;
         try {

@@ -3,7 +3,6 @@ package waltz.client;
 import java.lang.reflect.Modifier;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 
 /** The changes that a worker handles. Without any types, it handles all changes of the entities. */
 record Subscription(Entities<?, ?> entities, List<Class<?>> types) {
@@ -33,29 +32,29 @@ record Subscription(Entities<?, ?> entities, List<Class<?>> types) {
 
     /** Takes the job of a whole transaction. Returns null if no subscribed change is left for the handler. */
     Chosen choose(Job whole, Handle asker) {
-        List<? extends Map.Entry<String, ?>> changes = decode(whole.transaction());
-        List<List<Object>> subscribed = new ArrayList<>();
-        List<List<Object>> others = new ArrayList<>();
-        for (int index = 0; index < changes.size(); index++) {
-            Object change = changes.get(index).getValue();
+        List<Object> subscribed = new ArrayList<>();
+        Object next = asker.ask("next_change");
+        while (next instanceof byte[] data) {
+            Object change = decode(data, whole.transaction());
+            String otherName = null;
             if (types.isEmpty() || types.stream().anyMatch(type -> type.isInstance(change))) {
-                subscribed.add(List.of(index, changes.get(index).getKey()));
-            } else if (change != null) {
-                Class<?> type = change instanceof Enum<?> constant ? constant.getDeclaringClass() : change.getClass();
-                others.add(List.of(index, Variants.storedName(type)));
+                subscribed.add(change);
+            } else {
+                otherName = change == null ? "null" : Variants.storedName(
+                    change instanceof Enum<?> constant ? constant.getDeclaringClass() : change.getClass());
             }
+            next = asker.ask(Request.of("classify_change").put(otherName));
         }
-        if (!(asker.ask("choose_change", subscribed, others) instanceof List<?> chosen)) {
+        if (!(asker.ask("choose_change") instanceof List<?> chosen)) {
             return null;
         }
-        Map.Entry<String, ?> change = changes.get(((Long) chosen.get(0)).intValue());
-        Job job = new Job((String) chosen.get(1), change.getKey(), whole.attempt(), whole.transaction());
-        return new Chosen(job, change.getValue());
+        Job job = new Job((String) chosen.get(0), (String) chosen.get(1), whole.attempt(), whole.transaction());
+        return new Chosen(job, subscribed.getFirst());
     }
 
-    private List<? extends Map.Entry<String, ?>> decode(Transaction transaction) {
+    private Object decode(byte[] change, Transaction transaction) {
         try {
-            return entities.changes(transaction);
+            return entities.decode(change, transaction);
         } catch (RuntimeException error) {
             throw new UnreadableException(error.toString(), transaction.getPartitionId(), transaction.transactionId);
         }

@@ -106,7 +106,7 @@ class GateTest extends OnCluster {
     }
 
     @Test
-    void anEntityMayNotDecrypt() {
+    void anEntityMayNotDecrypt() throws SQLException {
         Vault vault = client.vault(new SqlKeyStore(pool));
         String secret = vault.encrypt("ada", new byte[] {1});
         Entities<Long, String> customers = client.entities(new Sums("customer") {
