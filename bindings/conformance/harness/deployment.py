@@ -19,8 +19,8 @@ _PARTITIONS = 448 if IS_LONG else 256
 """Each scenario takes one or a few."""
 _SUFFIXES = range(64)
 """A scenario that creates tables takes the next one for their names. An instance has to declare them at its start."""
-_TRIED_PREFIXES = ("days", "lines", "orders", "prices", "products", "sales", "stock", "tokens")
-"""The tables of scenarios that `apply` writes in a trial."""
+_WRITTEN_PREFIXES = ("days", "lines", "orders", "prices", "products", "sales", "stock", "tokens")
+"""The tables of scenarios that `apply` writes."""
 
 
 @dataclass(frozen=True)
@@ -34,7 +34,7 @@ class Options:
 
     def arguments(self) -> list[str]:
         partitions = "independent" if self.has_independent_partitions else "shared"
-        of_scenarios = [f"{prefix}_{n}" for prefix in _TRIED_PREFIXES for n in _SUFFIXES] if self.has_trials else []
+        of_scenarios = [f"{prefix}_{n}" for prefix in _WRITTEN_PREFIXES for n in _SUFFIXES]
         owned = ",".join([*TABLES, *of_scenarios])
         return ["bank" if self.has_trials else "", partitions, f"{self.mount_timeout}s", "applied.id", owned]
 

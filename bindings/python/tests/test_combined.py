@@ -55,7 +55,7 @@ def test_a_group_a_tag_a_timer_a_message_and_a_condition(client, place):
     def decide(decision):
         runs.append(decision.mark)
         if len(runs) == 1:
-            client.append(0, "", event="frozen")
+            client.append_once(0, "freeze", waltz.Draft("", event="frozen"))
         decision.append_group([waltz.Draft("", event="signed", tags=[GOLD]), *FOLLOWERS], unless=FROZEN)
 
     if place == "context":
@@ -170,7 +170,7 @@ def test_a_job_changes_an_entity_exactly_once(client, accounts):
     def credit_with_a_rival(job):
         credit(job)
         if not balances:
-            balances.append(accounts.decide("a", deposit))
+            balances.append(accounts.decide("a", deposit, request="rival"))
 
     client.append(0, '{"account": "a"}', event="paid")
     client.wait_for_jobs()

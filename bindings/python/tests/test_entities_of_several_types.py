@@ -107,13 +107,9 @@ def test_a_job_checks_out_exactly_once(client, market):
         client.decide([*others, market.orders.within(job)["17"]], LAMP.checkout)
         jobs.append(job)
         if len(jobs) == 1:
-            client.append(
-                0,
-                '{"cents": 100}',
-                event="wallet",
-                append_locks=[waltz.Lock("wallet", "seller")],
-                labels={"key.0": "seller"},
-            )
+            seller = waltz.Lock("wallet", "seller")
+            rival = waltz.Draft('{"cents": 100}', event="wallet", append_locks=[seller], labels={"key.0": "seller"})
+            client.append_once(0, "rival", rival)
 
     client.append(0, "", event="ordered")
     client.wait_for_jobs()

@@ -26,7 +26,7 @@ class Mistake(NamedTuple):
 
 
 MESSAGES = {
-    "generated-id": r"lets the database generate \w+\.id",
+    "generated-id": r"or a framework generate \w+\.id",
     "clock": "Replay check:.*reads the clock",
     "row-of-another-partition": "Replay check:.*another partition",
     "omitted-person": "Replay check:.*erased",

@@ -162,7 +162,7 @@ def test_a_result_that_keeps_conflicting_fails_its_attempt(client, until):
     @client.worker("w", events=["placed"], attempts=2, backoff=0.001, max_backoff=0.001)
     def worker(job):
         attempts.append(job.attempt)
-        client.append(0, "rival", append_locks=[ACCOUNT])
+        client.append_once(0, f"rival {len(attempts)}", waltz.Draft("rival", append_locks=[ACCOUNT]))
         job.append("", event="paid", write_locks=[ACCOUNT])
 
     place(client, [1])

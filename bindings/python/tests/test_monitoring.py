@@ -164,16 +164,20 @@ def test_a_trace_goes_on_in_a_coroutine(cluster, tracer, spans):
 
 
 def test_a_trace_goes_through_a_decision_on_entities_to_its_job(client, tracer, spans):
+    @dataclass(frozen=True)
+    class Counted:
+        pass
+
     @dataclass
-    class Counter(waltz.Entity[int]):
+    class Counter(waltz.Entity[Counted]):
         kind = "counter"
 
-        def apply(self, change: int) -> None:
+        def apply(self, change: Counted) -> None:
             pass
 
     client.worker("count", events=["counter"])(lambda job: tracer.start_span("handler").end())
     with tracer.start_as_current_span("request"):
-        client.entities(Counter, 1).decide("a", lambda counter: ([1], None))
+        client.entities(Counter, 1).decide("a", lambda counter: ([Counted()], None))
     client.wait_for_jobs(timeout=60)
     client.close()
     assert ancestry(spans, "handler") == ["waltz.job", "request", None]

@@ -192,7 +192,7 @@ pub enum DeclarationError {
     UndeclaredTable(String),
     /// The `apply` of a tried decision has left this column to the database, or has drawn from this sequence.
     #[error(
-        "`apply` lets the database generate {0}. A retry or a rebuild would generate another \
+        "`apply` lets the database or a framework generate {0}. A retry or a rebuild would generate another \
          value, and references would lead to the wrong row. Choose the key in the decision, and put it into the event. If \
          nothing ever refers to the value, add \"{0}\" to the option `generated_columns`"
     )]

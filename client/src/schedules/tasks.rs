@@ -98,7 +98,8 @@ impl Driver {
     pub(super) async fn run_timers(mut self, worker: Worker) {
         while let Some(job) = worker.next().await {
             match self.result_of(&job).await {
-                Ok(result) => drop(job.complete(Some(append_request(result)))),
+                // The event is the schedule's name, and is usually meant for workers alone.
+                Ok(result) => drop(job.complete(Some(append_request(result).forwarded()))),
                 Err(error) => {
                     tracing::warn!(schedule = self.options.name, %error, "a run is delayed, and will be tried again");
                     drop(job.fail(error));

@@ -248,7 +248,8 @@ impl Job {
         }
         let has_read = additions.has_read_database && additions.conditions.is_empty();
         let facts = Facts { has_read, ..Facts::default() };
-        if let Some(AppendRequest { draft, .. }) = &result
+        if let Some(AppendRequest { draft, entrance, .. }) = &result
+            && *entrance != Entrance::Forwarded
             && let Err(broken) =
                 self.handle.engine.client.shared.gate().check(Entrance::JobResult, draft, facts)
         {

@@ -184,9 +184,9 @@ fn the_manual_has_the_table() {
         Entrance::Decision => "`submit`",
         Entrance::Entities => "a decision on entities, also over HTTP",
         Entrance::WithinJob => "the same through `within(job)`",
-        Entrance::JobResult => "the result of a job, an exhausted job or a schedule",
+        Entrance::JobResult => "the result of a job, also of an exhausted one",
         Entrance::FinalDecision => "a job's final decision",
-        Entrance::Forwarded => "a restore, or a relayed message",
+        Entrance::Forwarded => "a restore, a relayed message, or a schedule's event",
     };
     for entrance in Entrance::ALL {
         let cells = Rule::ALL.map(|rule| rule.exemption(entrance).unwrap_or("**holds**"));

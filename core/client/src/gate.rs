@@ -31,11 +31,11 @@ pub enum Entrance {
     Entities,
     /// A decision on entities through `within(job)`.
     WithinJob,
-    /// What a handler, the function for exhausted jobs or a schedule's handler returns.
+    /// What a handler or the function for exhausted jobs returns.
     JobResult,
     /// A job's final decision.
     FinalDecision,
-    /// Records that have already passed another entrance, as in a round of entities or in a restore.
+    /// Records that have passed another entrance, as in a round of entities or in a restore, or that a schedule makes.
     Forwarded,
 }
 
@@ -81,7 +81,7 @@ impl Rule {
             Append, Decision, Entities, FinalDecision, Forwarded, Import, JobResult, WithinJob,
         };
         match (self, entrance) {
-            (_, Forwarded) => Some("it was checked before"),
+            (_, Forwarded) => Some("Waltz makes it"),
             (
                 Self::DeclaredEvent | Self::SoundApply | Self::ChangeHasKind,
                 Append | Import | Decision | Entities | WithinJob | JobResult | FinalDecision,

@@ -117,13 +117,13 @@ def test_one_function_gets_no_timer(new_layer, name, shop, client, monkeypatch):
     assert sales(shop) == [100]
 
 
-def test_one_function_gets_its_events_and_all_erasures(serve, client):
+def test_one_function_gets_only_its_events(serve, client):
     seen = []
     for event in "sold", "viewed", waltz.ERASED, "waltz-timer":
         client.append(0, "", event=event)
     with serve(lambda transaction, _: seen.append(transaction.event), events=["sold"]) as service:
         service.flush()
-    assert seen == ["sold", waltz.ERASED]
+    assert seen == ["sold"]
 
 
 def test_a_batch_has_no_erasure_for_which_the_mapping_has_no_function(serve, client):

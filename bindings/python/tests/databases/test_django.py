@@ -372,7 +372,7 @@ def test_a_declared_handler_reads_a_snapshot_and_runs_again_after_a_conflict(con
     def book(job):
         before = Entry.objects.count()
         if not seen:
-            client.append(0, "rival", event="booked", append_locks=[room])
+            client.append_once(0, "rival", waltz.Draft("rival", event="booked", append_locks=[room]))
         seen.append((before, Entry.objects.count()))
         if not before:
             job.append("job", event="booked", write_locks=[room])

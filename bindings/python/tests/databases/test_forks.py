@@ -33,7 +33,7 @@ def backend(decision=None):
 """
 
 DJANGO = """
-import django, django.conf, django.core.management, django.db, waltz.django
+import django, django.conf, django.core.management, django.db.models, waltz.django
 
 options = psycopg.conninfo.conninfo_to_dict(os.environ["CONNINFO"])
 default = {"ENGINE": "django.db.backends.postgresql", "NAME": options["dbname"], "OPTIONS": options}
@@ -42,6 +42,10 @@ apps = ["django.contrib.contenttypes", "waltz.django"]
 django.conf.settings.configure(DATABASES={"default": default}, INSTALLED_APPS=apps, WALTZ=owned)
 django.setup()
 django.core.management.call_command("migrate", verbosity=0)
+
+class Applied(django.db.models.Model):
+    class Meta:
+        app_label, db_table, managed = "contenttypes", "applied", False
 
 def apply(transaction):
     django.db.connection.cursor().execute("INSERT INTO applied VALUES (%s)", (transaction.id,))

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import json
 from dataclasses import dataclass
 
 import pytest
@@ -12,13 +13,23 @@ from waltz.testing import MemoryKeyStore
 DRAFT = waltz.Draft("1", event="paid")
 
 
+@dataclass(frozen=True)
+class Paid:
+    cents: int
+
+
+@dataclass(frozen=True)
+class Moved:
+    address: str
+
+
 @dataclass
-class Wallet(waltz.Entity[int]):
+class Wallet(waltz.Entity[Paid]):
     kind = "wallet"
     cents: int = 0
 
-    def apply(self, change: int) -> None:
-        self.cents += change
+    def apply(self, change: Paid) -> None:
+        self.cents += change.cents
 
 
 def apply(transaction, rows):
@@ -58,7 +69,7 @@ def assert_parked_at_once(failed, reason):
 
 def attach_misspelt(wallet, attachments):
     attachments.followed_by(waltz.Draft("1", event="piad"))
-    return [1], None
+    return [Paid(1)], None
 
 
 @pytest.mark.parametrize(
@@ -99,7 +110,7 @@ def test_a_result_that_breaks_a_rule_parks_its_job(database, run_job, is_final, 
         lambda service: service.append(0, DRAFT),
         lambda service: service.append_nowait(0, DRAFT).result(),
         lambda service: service.submit(0, lambda decision: decision.append("1", event="paid")),
-        lambda service: service.entities(Wallet, 1).decide("ada", lambda wallet: ([1], None)),
+        lambda service: service.entities(Wallet, 1).decide("ada", lambda wallet: ([Paid(1)], None)),
     ],
 )
 def test_a_write_in_a_handler_needs_a_name(service, run_job, write):
@@ -125,8 +136,8 @@ def test_a_handler_may_make_named_writes_and_its_final_decision_may_use_entities
 
     def charge(job):
         service.append_once(0, f"{job.id} fee", DRAFT)
-        wallets.decide("ada", lambda wallet: ([10], None), request=f"{job.id} bonus")
-        job.finish_with(lambda decision: wallets.within(job).decide("bo", lambda wallet: ([1], None)))
+        wallets.decide("ada", lambda wallet: ([Paid(10)], None), request=f"{job.id} bonus")
+        job.finish_with(lambda decision: wallets.within(job).decide("bo", lambda wallet: ([Paid(1)], None)))
 
     assert run_job(charge) == []
     assert [wallets.read(key).cents for key in ("ada", "bo")] == [10, 1]
@@ -137,18 +148,20 @@ def test_an_entity_may_not_decrypt_a_new_change_but_is_not_blocked_by_a_stored_o
     secret = vault.encrypt("ada", "1 Main Street")
 
     @dataclass
-    class Customer(waltz.Entity[str]):
+    class Customer(waltz.Entity[Moved]):
         kind = "customer"
         address: bytes | None = None
 
-        def apply(self, change: str) -> None:
-            self.address = vault.decrypt(change)
+        def apply(self, change: Moved) -> None:
+            self.address = vault.decrypt(change.address)
 
     customers = client.entities(Customer, 1)
     with pytest.raises(ValueError, match="must not decrypt"):
-        customers.decide("ada", lambda customer: ([secret], None))
+        customers.decide("ada", lambda customer: ([Moved(secret)], None))
     lock = waltz.Lock("customer", "ada")
-    client.append(0, f'"{secret}"', event="customer", append_locks=[lock], labels={"key.0": "ada"})
+    client.append(
+        0, json.dumps({"Moved": {"address": secret}}), event="customer", append_locks=[lock], labels={"key.0": "ada"}
+    )
     assert customers.read("ada").address == b"1 Main Street"
 
 

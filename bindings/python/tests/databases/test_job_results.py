@@ -74,7 +74,7 @@ def test_a_result_with_a_conflict_is_logged_and_counted(client, service, caplog,
 
     def charge(job):
         if not expiries:
-            expiries.append(client.append(0, "", event="expired", append_locks=[ORDER]))
+            expiries.append(client.append_once(0, "expiry", waltz.Draft("", event="expired", append_locks=[ORDER])).id)
             job.append("receipt", event="paid", write_locks=[ORDER])
 
     client.append(0, "", event="ordered")

@@ -78,7 +78,7 @@ def test_a_job_that_waits_for_a_migration_runs_again_without_failing(layer, clie
     async def handle(job):
         with contextlib.suppress(Exception if outcome == "swallows" else ()):
             async with layer.snapshot(job) as query:
-                job.append(str((await query(READ))[0][0]), event="read")
+                job.append(str((await query(READ))[0][0]), event="read", read_locks=[waltz.Lock("rows", 0)])
 
     layer.start_worker(handle, events=["job"], attempts=1)
     with held(store, REWRITE["postgres"], until):

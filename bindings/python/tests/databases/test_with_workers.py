@@ -103,7 +103,7 @@ def test_the_mark_advances_over_the_records_of_waltz(cluster, client, sqlite, se
     for group in GROUPS:
         client.append_group(0, [waltz.Draft(b"\xff", event=event) for event in group])
     with service(cluster, sqlite, lazy=lazy):
-        assert applied(sqlite) == [1, 3, 8, 9, 10]
+        assert applied(sqlite) == [1, 3, 8, 10]
         assert sqlite.execute("SELECT next_id FROM waltz_marks WHERE partition_id = 0") == [(len(EVENTS),)]
 
 

@@ -310,6 +310,12 @@ impl Guard {
         !state.are_hooks_in_doubt
     }
 
+    /// A driver calls this when a framework has generated the key of an inserted row, which the statement does not show.
+    /// The column is named as `table.column`.
+    pub fn key_generated(&self, column: String) {
+        self.lock().tried_writes.generators.insert(column);
+    }
+
     /// Whether the application has executed any statement in this snapshot, or in this decision of a trial.
     pub fn has_read(&self) -> bool {
         self.lock().has_read

@@ -23,8 +23,8 @@ pub(crate) struct TriedWrites {
     /// The tables that the statements themselves create, such as temporary ones.
     created: BTreeSet<String>,
     pub(crate) inserts: BTreeSet<Insert>,
-    /// The sequences that are passed to `nextval`.
-    pub(crate) sequences: BTreeSet<String>,
+    /// The sequences that are passed to `nextval`, and the columns whose keys a framework generates.
+    pub(crate) generators: BTreeSet<String>,
 }
 
 impl TriedWrites {
@@ -44,7 +44,7 @@ impl TriedWrites {
             if let [_, Token::Symbol("("), Token::Quoted(name) | Token::Word(name), ..] = rest
                 && starts_with(rest, &["NEXTVAL"])
             {
-                self.sequences.insert(name.to_lowercase());
+                self.generators.insert(name.to_lowercase());
             } else if starts_with(rest, &["TEMP|TEMPORARY", "TABLE"]) {
                 let name = if starts_with(&rest[2..], &["IF", "NOT", "EXISTS"]) { 5 } else { 2 };
                 self.created.extend(table_at(&rest[name..]).map(|(target, _)| target.table));
@@ -55,7 +55,7 @@ impl TriedWrites {
     /// Whether only the catalog can tell that these writes follow the rules.
     pub(crate) fn needs_check(&self, owned: &OwnedTables) -> bool {
         owned.is_declared() && *self != Self::default()
-            || !self.sequences.is_empty()
+            || !self.generators.is_empty()
             || self.inserts.iter().any(Insert::may_omit)
     }
 

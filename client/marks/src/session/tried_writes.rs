@@ -72,8 +72,8 @@ impl<E> Session<E> {
             return Ok(Some(DeclarationError::UndeclaredTable(table)));
         }
         let listed = &self.instance.generated_columns;
-        if let Some(sequence) = writes.sequences.iter().find(|name| !listed.contains(name)) {
-            return Ok(Some(DeclarationError::GeneratedKey(sequence.clone())));
+        if let Some(generator) = writes.generators.iter().find(|name| !listed.contains(name)) {
+            return Ok(Some(DeclarationError::GeneratedKey(generator.clone())));
         }
         let mut inserts = writes.inserts;
         {

@@ -58,7 +58,8 @@ class TestsInATransaction(TestCase):
             Customer.objects.create(id="p1")
         job = waltz.testing.job(key="p1")
         workers.end_trial(job)
-        self.assertEqual(waltz.testing.appended(job), [waltz.Draft("p1", event="trial-ended")])
+        ended = waltz.Draft("p1", event="trial-ended", write_locks=[waltz.Lock("customer", "p1")])
+        self.assertEqual(waltz.testing.appended(job), [ended])
 
     def test_the_log_is_refused(self):
         for call in lambda: rules.subscribe("p1", ""), waltz.django.client:

@@ -12,15 +12,17 @@ waltz.django.recur("daily", timedelta(days=1))
 @waltz.django.worker("end-trial")
 def end_trial(job):
     if Customer.objects.filter(id=job.key).exists():
-        job.append(job.key, event="trial-ended")
+        job.append(job.key, event="trial-ended", write_locks=[waltz.Lock("customer", job.key)])
 
 
 @waltz.django.worker("bill", events=["daily"], start="end")
 def bill(job):
-    job.append(json.dumps([customer.id for customer in Customer.objects.all()]), event="billed")
+    ids = [customer.id for customer in Customer.objects.all()]
+    job.append(json.dumps(ids), event="billed", write_locks=[waltz.Lock("bills", 0)])
 
 
 @waltz.django.worker("export", events=["export-requested"], start="beginning")
 def export(job):
     provider.call()
-    job.append(waltz.django.vault().encrypt("p1", str(Customer.objects.count())), event="exported")
+    count = waltz.django.vault().encrypt("p1", str(Customer.objects.count()))
+    job.append(count, event="exported", read_locks=[waltz.Lock("customer", "p1")])

@@ -27,6 +27,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import waltz.client.Decision;
 import waltz.client.Draft;
+import waltz.client.RefusedException;
 import waltz.client.Serializer;
 import waltz.client.Transaction;
 import waltz.spring.TransactionApplier;
@@ -109,7 +110,8 @@ class DefaultsTest {
         new JdbcTemplate(new DriverManagerDataSource(url.formatted(server.getPath().substring(1))))
             .execute("CREATE DATABASE " + name);
         context = SpringApplication.run(Application.class, "--spring.datasource.url=" + url.formatted(name),
-            "--waltz.database.events=added", "--waltz.database.generated-columns=visit.id", "--waltz.timeout=2m",
+            "--waltz.database.events=added,untried-invoice,untried-receipt,untried-coupon",
+            "--waltz.database.generated-columns=visit.id", "--waltz.timeout=2m",
             "--waltz.database.owned-tables=person,invoice,receipt,coupon,visit,friendship",
             "--spring.flyway.enabled=false", "--spring.jpa.hibernate.ddl-auto=create",
             "--spring.jpa.properties.hibernate.cache.use_second_level_cache=false", "--spring.main.banner-mode=off",
@@ -143,7 +145,12 @@ class DefaultsTest {
     void everyTrialWithAGeneratedKeyFailsButNoCommittedTransaction() {
         for (String table : new String[] {"invoice", "invoice", "invoice", "receipt", "coupon"}) {
             assertAppendsNothing(table + ".id", adding(table));
-            waltz.awaitApplied(0, waltz.append(0, new Draft(table).event("added")));
+        }
+        for (String table : new String[] {"invoice", "receipt", "coupon"}) {
+            Draft untried = new Draft(table).event("untried-" + table);
+            waltz.awaitApplied(0, waltz.append(0, untried));
+            String message = assertThrows(RefusedException.class, () -> waltz.append(0, untried)).getMessage();
+            assertTrue(message.contains("generate " + table), message);
         }
     }
 

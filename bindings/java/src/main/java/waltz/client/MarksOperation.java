@@ -308,6 +308,7 @@ final class MarksOperation implements AutoCloseable {
                 if (!application.applyTogether(given, lendToApply())) {
                     return Request.of("decline");
                 }
+                reportGeneratedKey();
                 skipRepeatedHooks();
             }
             case "apply_all" -> {
@@ -352,6 +353,13 @@ final class MarksOperation implements AutoCloseable {
         try (Tracing.Scope scope = one.activateTrace()) {
             application.applyTransaction(one, connection);
         }
+        reportGeneratedKey();
+    }
+
+    private void reportGeneratedKey() {
+        if (participant != null && participant.takeGeneratedKey() instanceof String column) {
+            operation.ask("key_generated", column);
+        }
     }
 
     /** A trial does not need this, because no other process has applied its transactions. */
@@ -368,11 +376,8 @@ final class MarksOperation implements AutoCloseable {
         }
         guesses = guesses == null ? new Guesses(operation) : guesses;
         apply(guesses.track(tried));
-        if (participant != null) {
-            participant.checkTried();
-            if (participant.mayHaveGeneratedKeys()) {
-                operation.ask("request_commit");
-            }
+        if (participant != null && participant.mayHaveGeneratedKeys()) {
+            operation.ask("request_commit");
         }
     }
 

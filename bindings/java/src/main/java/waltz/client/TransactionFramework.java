@@ -39,8 +39,9 @@ public interface TransactionFramework {
             return false;
         }
 
-        /** Called after {@code applyTransaction} has returned in a trial. An exception refuses the decision. */
-        default void checkTried() {
+        /** Returns the {@code table.column} of a key that was generated since the last call, or null. */
+        default String takeGeneratedKey() {
+            return null;
         }
 
         /** Whether the latest call that applied transactions has registered hooks that run after the commit. */

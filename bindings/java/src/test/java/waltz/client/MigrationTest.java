@@ -73,7 +73,8 @@ class MigrationTest extends OnDatabaseServer {
     @Test
     void aJobWithAStaleSnapshotRunsAgainWithoutUsingAnAttempt() throws Exception {
         service.worker(new WorkerOptions("count").events("asked").attempts(1), (job, result) ->
-            result.set(new Draft(readers().get(job.transaction().getHeader()).decide(result)).event("counted")));
+            result.set(new Draft(readers().get(job.transaction().getHeader()).decide(result)).event("counted")
+                .readLock(UNRELATED)));
         for (int reader = 0; reader < readers().size(); reader++) {
             isMigrationDue.set(true);
             service.append(0, new Draft("").event("asked").header(reader)).join();

@@ -21,7 +21,7 @@ final class Batch implements TransactionFramework.Participant {
     private final Set<String> generatedColumns;
     /** One for each transaction of the log, in order. */
     private final List<DeferredHooks> deferred = new ArrayList<>();
-    /** The column of a generated key that the latest transaction has inserted without permission, or null. */
+    /** The column of a generated key that was inserted without permission, or null. */
     private String forbiddenKey;
     private int outcome = TransactionSynchronization.STATUS_ROLLED_BACK;
     private volatile boolean mayHaveGeneratedKeys;
@@ -42,7 +42,6 @@ final class Batch implements TransactionFramework.Participant {
 
     /** Applies one transaction of the log in a Spring transaction of its own. */
     void apply(Callable<Void> code) throws Exception {
-        forbiddenKey = null;
         DeferredHooks hooks = new DeferredHooks();
         deferred.add(hooks);
         new JoinedTransaction(manager, connection, hooks).run(code);
@@ -56,12 +55,10 @@ final class Batch implements TransactionFramework.Participant {
     }
 
     @Override
-    public void checkTried() {
-        if (forbiddenKey != null) {
-            throw new IllegalStateException("apply inserts a row whose key " + forbiddenKey + " is generated, so a "
-                + "rebuild would give the row another key. Remove @GeneratedValue and take the key from the "
-                + "transaction, or add the column to waltz.database.generated-columns if nothing refers to it");
-        }
+    public String takeGeneratedKey() {
+        String column = forbiddenKey;
+        forbiddenKey = null;
+        return column;
     }
 
     @Override

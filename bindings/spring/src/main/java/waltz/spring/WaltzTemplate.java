@@ -5,6 +5,7 @@ import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
 import java.util.function.Function;
+import waltz.client.AppendedOnce;
 import waltz.client.CallLimits;
 import waltz.client.Decided;
 import waltz.client.Decision;
@@ -102,10 +103,16 @@ public class WaltzTemplate {
      * transaction, it waits only for the commit and not for {@code apply}.
      */
     public long append(int partitionId, Draft draft) {
-        if (!isAfterCompletion()) {
-            return await(prepareToWait("WaltzTemplate.append").append(partitionId, defaultLimits, draft));
-        }
-        return await(lifecycle.client().appenderTo(partitionId).append(partitionId, defaultLimits, draft));
+        return await(appenderTo(partitionId).append(partitionId, defaultLimits, draft));
+    }
+
+    /** Like {@link #append}, but at most once for a request name. A job's handler has to name its appends. */
+    public AppendedOnce appendOnce(int partitionId, String request, Draft draft) {
+        return await(appenderTo(partitionId).appendOnce(partitionId, request, defaultLimits, draft));
+    }
+
+    private WaltzClient appenderTo(int partitionId) {
+        return isAfterCompletion() ? lifecycle.client().appenderTo(partitionId) : prepareToWait("WaltzTemplate.append");
     }
 
     /** Waits until a transaction is applied to this instance's database, for at most {@code waltz.timeout}. */

@@ -140,7 +140,7 @@ class LifecycleTest {
             meet(running);
             until(() -> health().equals(Status.OUT_OF_SERVICE));
             neighbourRan.complete(neighbour.isRunning());
-            waltz.append(1, new Draft("").event("called"));
+            waltz.appendOnce(1, job.id(), new Draft("").event("called"));
             result.set(new Draft("").event("finished"));
         });
         until(() -> health().equals(Status.UP));

@@ -533,7 +533,8 @@ abstract class OnApplication {
     void aHandlerNeitherAppendsNorWritesWhatItReadInAStaleSnapshot() throws Exception {
         script.insert("kept");
         List<Integer> acted = new CopyOnWriteArrayList<>();
-        for (IntConsumer act : List.<IntConsumer>of(count -> waltz.append(1, new Draft("" + count)), this::send)) {
+        IntConsumer append = count -> waltz.appendOnce(1, "counted " + count, new Draft("" + count));
+        for (IntConsumer act : List.of(append, this::send)) {
             String name = UUID.randomUUID().toString();
             Runnable migration = migrationOnce();
             CountDownLatch hasActed = new CountDownLatch(1);

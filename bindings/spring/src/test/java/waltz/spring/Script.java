@@ -11,7 +11,8 @@ import waltz.client.Transaction;
 final class Script implements TransactionApplier {
     /** The properties that this applier needs, for tests that are not about trials. */
     static final Map<String, Object> PROPERTIES = Map.of("waltz.database.events", "*,waltz-erased",
-        "waltz.database.owned-tables", "note", "waltz.database.trials", false);
+        "waltz.database.owned-tables", "note", "waltz.database.generated-columns", "note.id",
+        "waltz.database.trials", false);
 
     final BlockingQueue<Failure> failures = new LinkedBlockingQueue<>();
     volatile Step step;
