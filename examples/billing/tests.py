@@ -70,8 +70,8 @@ class BillingTests(WaltzTestCase):
             self.assertEqual(sorted(callers.map(pay, range(5))), [200, 200, 200, 409, 409])
 
     def test_the_events_of_others_are_ignored(self) -> None:
-        for event in "nightly", "parking.paid":
-            waltz.django.client().append(0, b"\xff", event=event, timeout=10)
+        with waltz.connect(self.log.cluster) as other:
+            other.append(0, b"\xff", event="parking.paid", timeout=10)
         self.assertEqual(self.client.delete(SUBSCRIPTION).status_code, 200)
 
     def test_an_erased_subscriber_has_no_address_and_gets_no_mail(self) -> None:

@@ -44,4 +44,10 @@ APPLY = {
     **dict.fromkeys(["notified", "invoiced", "paid"], "billing.rules.book"),
     "waltz-erased": "billing.rules.apply_erasure",
 }
-WALTZ = {"APPLY": APPLY, "OWNED_MODELS": ["billing"], "KEYS": "keys", "CLIENT": {"log": "billing"}}
+WALTZ = {
+    "APPLY": APPLY,
+    "EVENTS": ["billed:ignored"],
+    "OWNED_MODELS": ["billing"],
+    "KEYS": "keys",
+    "CLIENT": {"log": "billing"},
+}

@@ -25,7 +25,7 @@ def notify(job: waltz.Job) -> None:
     item = Item(**job.json())
     if (entry := find("subscribed", item.account, item.reference)) and entry.email:
         mail.send(entry.email, f"The trial of {item.reference} has ended.", idempotency_key=job.id)
-    job.append(job.data, event="notified")
+    job.append(job.data, event="notified", write_locks=[waltz.Lock("notification", item.key)])
 
 
 @waltz.django.worker("bill", events=["period-ended"], start="end")
@@ -36,4 +36,4 @@ def bill(job: waltz.Job) -> None:
     for one in Subscription.objects.filter(trial_ended_at__lt=datetime.fromisoformat(end)):
         data = Item(one.account, f"{one.reference}@{end}", one.cents).to_json()
         invoices.append(waltz.Draft(data, event="invoiced", read_locks=[waltz.Lock("subscription", one.key)]))
-    job.append_group([*invoices, waltz.Draft(end, event="billed")])
+    job.append_group([*invoices, waltz.Draft(end, event="billed", write_locks=[waltz.Lock("period", end)])])

@@ -13,7 +13,7 @@ async fn the_correct_store_raises_no_alarm() {
 
 #[tokio::test]
 async fn concurrent_orders_raise_no_alarm() {
-    ordinary::with_store(async |store| {
+    ordinary::with_store(async |store, _| {
         let accepts = async |request| store.submit(7, request).await.unwrap();
         assert!(accepts(Register { name: "Ada".into(), town: "Lund".into(), cents: 100 }).await);
         let order = || accepts(Order { cents: 40 });

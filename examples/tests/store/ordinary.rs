@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use waltz_client::testing::TestCluster;
 use waltz_client::workers::Timer;
-use waltz_client::{AppendRequest, PartitionId};
+use waltz_client::{AppendRequest, Client, NoDatabase, PartitionId};
 use waltz_examples::store::event::Request::{Order, Register, Withdraw};
 use waltz_sql::sqlx::sqlite::SqliteConnectOptions;
 use waltz_sql::sqlx::{self, SqlitePool};
@@ -15,7 +15,7 @@ use super::service::Store;
 const ADA: u32 = 7;
 const BO: u32 = 8;
 
-pub(super) async fn with_store(test: impl AsyncFnOnce(&Store)) {
+pub(super) async fn with_store(test: impl AsyncFnOnce(&Store, &Client)) {
     let directory = tempfile::tempdir().unwrap();
     let cluster = TestCluster::with_partitions(4);
     let [pool, keys] = ["store", "keys"].map(|name| {
@@ -23,12 +23,13 @@ pub(super) async fn with_store(test: impl AsyncFnOnce(&Store)) {
         SqlitePool::connect_lazy_with(file.create_if_missing(true))
     });
     let store = Store::start(pool, keys, async |it| cluster.client(it).await).await.unwrap();
-    Checks::new().run(&store.client, &store.database, test(&store)).await;
+    let other_service = cluster.client(NoDatabase::newest()).await;
+    Checks::new().run(&store.client, &store.database, test(&store, &other_service)).await;
     store.client.close().await;
 }
 
 pub(super) async fn customers_spend_their_wallets() {
-    with_store(async |store| {
+    with_store(async |store, other_service| {
         let accepts = async |customer, request| store.submit(customer, request).await.unwrap();
         for (customer, name, town) in [(ADA, "Ada", "London"), (BO, "Bo", "Lund")] {
             let name = name.to_owned();
@@ -38,7 +39,7 @@ pub(super) async fn customers_spend_their_wallets() {
         }
         let timer = Timer::new("reminder", "ada").after(Duration::from_secs(60), "");
         for other in [timer, AppendRequest::new("not JSON").event("parking.paid")] {
-            store.client.append(PartitionId(0), other).await.unwrap();
+            other_service.append(PartitionId(0), other).await.unwrap();
         }
         store.client.flush().await.unwrap();
         assert!(!accepts(ADA, Withdraw { cents: 70 }).await);

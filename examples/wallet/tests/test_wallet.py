@@ -69,10 +69,10 @@ async def test_concurrent_transfers_do_not_overdraw_an_account() -> None:
     assert (await balance("ada"), await balance("bo")) == (100, 400)
 
 
-async def test_the_events_of_others_are_ignored() -> None:
-    for event in "nightly", "parking.paid":
-        id = await service.client.append(0, b"\xff", event=event, timeout=10)
-        await service.client.wait_applied(0, id, timeout=10)
+async def test_the_events_of_others_are_ignored(cluster: TestCluster) -> None:
+    async with await waltz.connect_async(cluster) as other:
+        id = await other.append(0, b"\xff", event="parking.paid", timeout=10)
+    await service.client.wait_applied(0, id, timeout=10)
 
 
 async def test_only_the_same_request_can_be_repeated() -> None:

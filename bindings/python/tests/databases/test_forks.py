@@ -33,7 +33,7 @@ def backend(decision=None):
 """
 
 DJANGO = """
-import django, django.conf, django.core.management, django.db.models, waltz.django
+import django, django.conf, django.core.management, django.db, waltz.django
 
 options = psycopg.conninfo.conninfo_to_dict(os.environ["CONNINFO"])
 default = {"ENGINE": "django.db.backends.postgresql", "NAME": options["dbname"], "OPTIONS": options}
@@ -43,9 +43,8 @@ django.conf.settings.configure(DATABASES={"default": default}, INSTALLED_APPS=ap
 django.setup()
 django.core.management.call_command("migrate", verbosity=0)
 
-class Applied(django.db.models.Model):
-    class Meta:
-        app_label, db_table, managed = "contenttypes", "applied", False
+# No installed app has the table.
+waltz.django._database.required_owned_tables = lambda: ["applied"]
 
 def apply(transaction):
     django.db.connection.cursor().execute("INSERT INTO applied VALUES (%s)", (transaction.id,))

@@ -7,7 +7,15 @@ DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["billing", "waltz.django"]
 WALTZ = {
     "APPLY": "billing.rules.apply",
-    "EVENTS": ["subscribed", "trial-ended", "billed", "viewed:ignored", "exported:ignored", "waltz-erased"],
+    "EVENTS": [
+        "subscribed",
+        "trial-ended",
+        "billed",
+        "viewed:ignored",
+        "exported:ignored",
+        "export-requested:ignored",
+        "waltz-erased",
+    ],
     "OWNED_MODELS": ["billing"],
     "KEYS": "keys",
 }

@@ -3,7 +3,7 @@ waltz.client.log: shop
 # Products are spread over this many partitions, even if the log gets more.
 waltz.partitions: 4
 # `apply` gets these events, and none of other services.
-waltz.database.events: delivered, ordered, paid, confirmed, cancelled, expired, waltz-erased
+waltz.database.events: delivered, ordered, paid, confirmed, cancelled, expired, reported:ignored, waltz-erased
 # Only `apply` may write these tables.
 waltz.database.owned-tables: stock, movements
 # The log can't rebuild the customers' keys, so they have a database of their own.

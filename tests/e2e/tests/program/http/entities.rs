@@ -1,5 +1,6 @@
 //! Reads, changes and repairs entities over HTTP, beside a program that has their code. `roles.rs` covers access.
 
+use std::process::Stdio;
 use std::time::Duration;
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -59,8 +60,13 @@ struct Site {
 
 impl Site {
     fn start(partitions: u32) -> Self {
+        Self::start_in(&[], partitions)
+    }
+
+    fn start_in(variables: &[(String, String)], partitions: u32) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let node = Node::start(data.path(), &["--http=0", &format!("--partitions={partitions}")]);
+        let flags = ["--http=0", &format!("--partitions={partitions}")];
+        let node = Node::start_in(variables, data.path(), &flags, Stdio::null());
         let application =
             Application::connect(ClientConfig::new([node.address.as_str()]), partitions);
         application.add("a", 5);
@@ -162,6 +168,15 @@ fn a_proxy_may_weaken_the_etag_and_an_editor_may_add_a_byte_order_mark() {
 }
 
 #[test]
+fn a_write_over_the_rate_limit_names_that_limit() {
+    let limited = [("WALTZ_LIMITS__LOG_RATES".to_owned(), "default=10K".to_owned())];
+    let site = Site::start_in(&limited, 1);
+    let body = json!({"changes": ["x".repeat(200_000)]});
+    let mut answers = (0..10).map(|key| site.append(&key.to_string(), &[NEW], &body));
+    assert_refused(&answers.find(|answer| answer.status != 201).unwrap(), 429, "rate");
+}
+
+#[test]
 fn a_decision_changes_all_of_its_entities_or_none() {
     let site = Site::start(1);
     let decide = |entities: &[Value]| {
@@ -230,7 +245,7 @@ fn a_repeated_name_gets_the_first_answer() {
     let found = get(&site.address, "/v1/partitions/0/requests?name=k1").of_status(200);
     assert_eq!(found["committed"], true);
 
-    let plain = [("Idempotency-Key", "k2")];
+    let plain = [("Idempotency-Key", "k2"), ("Content-Type", "application/octet-stream")];
     ask(&site.address, "POST /v1/partitions/0/transactions", &plain, b"note").of_status(201);
     let reused = site.append("c", &[NEW, plain[0]], json!({"changes": [1]}));
     assert_refused(&reused, 400, "same request name");
@@ -361,7 +376,7 @@ fn bad_input_is_refused_and_appends_nothing() {
     }
     site.append("a", &current, json!({"changes": ["x".repeat(1_500_000)]})).of_status(413);
     let body = json!({"changes": [1]});
-    for tag in [&site.version("a"), &format!("W/{etag}"), &format!("{etag}, \"0\""), "\"x\"", ""] {
+    for tag in [&site.version("a"), &format!("{etag}, \"0\""), "\"x\"", ""] {
         assert_refused(&site.append("a", &[("If-Match", tag)], &body), 400, "If-Match");
     }
     site.append("a", &[current[0], NEW], &body).of_status(400);

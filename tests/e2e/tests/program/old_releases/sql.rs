@@ -50,7 +50,7 @@ fn a_service_applies_each_order_once_and_goes_on_skipping_its_import() {
         let last = ["order 10", "order 11"];
         for (partition, order) in (0..).zip(last) {
             let of_another_service = AppendRequest::new("parked").event("parking.paid");
-            service.append(PartitionId(partition), of_another_service).await.unwrap();
+            service.append(PartitionId(partition), of_another_service.forwarded()).await.unwrap();
             let decide = move |mut builder: TransactionBuilder| async move {
                 builder.data_bytes(order);
                 Ok(builder.commit(()))

@@ -7,6 +7,7 @@ import org.springframework.stereotype.Component;
 import tools.jackson.databind.json.JsonMapper;
 import waltz.client.Draft;
 import waltz.client.Job;
+import waltz.client.PartitionLocalLock;
 import waltz.client.TransactionBuilder;
 import waltz.spring.WaltzWorker;
 
@@ -32,7 +33,7 @@ record Jobs(MovementRepository movements, StockRepository stocks, Mail mail, Jso
         if (email != null) {
             mail.send(email, "Thank you for paying order " + item.reference() + ".", job.id());
         }
-        result.set(new Draft(json.writeValueAsBytes(item)).event(Shop.CONFIRMED));
+        result.set(record(job, json.writeValueAsBytes(item), Shop.CONFIRMED));
     }
 
     @WaltzWorker(name = "report", cron = "${shop.report-cron}", concurrency = "1")
@@ -40,6 +41,11 @@ record Jobs(MovementRepository movements, StockRepository stocks, Mail mail, Jso
         StringJoiner text = new StringJoiner("\n", "In stock:\n", "");
         stocks.findAll().forEach(stock -> text.add(stock.product() + ": " + stock.quantity()));
         mail.send(manager, text.toString(), job.id());
-        result.set(new Draft(job.transaction().getData()).event(Shop.REPORTED));
+        result.set(record(job, job.transaction().getData(), Shop.REPORTED));
+    }
+
+    /** A result that follows a read needs a lock. Nothing can outdate the record of a mail, so it has its own. */
+    private static Draft record(Job job, byte[] data, String event) {
+        return new Draft(data).event(event).writeLock(new PartitionLocalLock(event, job.id()));
     }
 }

@@ -19,6 +19,8 @@ import org.springframework.context.annotation.Import;
 import org.springframework.context.annotation.Primary;
 import org.springframework.web.server.ResponseStatusException;
 import waltz.client.Draft;
+import waltz.client.TestCluster;
+import waltz.client.WaltzClient;
 import waltz.spring.WaltzTemplate;
 import waltz.spring.test.TestJobs;
 import waltz.spring.test.WithChecks;
@@ -79,9 +81,10 @@ class ShopTest {
     }
 
     @Test
-    void theEventsOfOthersAreIgnored() {
-        int partition = waltz.partitionOf("pears");
-        waltz.append(partition, new Draft("not JSON").event("parking.paid"));
+    void theEventsOfOthersAreIgnored(@Autowired TestCluster cluster) {
+        try (WaltzClient other = new WaltzClient(cluster.config())) {
+            other.append(waltz.partitionOf("pears"), new Draft("not JSON").event("parking.paid")).join();
+        }
         orderTwoOfThree("pears");
         assertEquals(1, inStock("pears"));
     }

@@ -61,7 +61,7 @@ class CombinedTest extends OnCluster {
     /** Its first run violates its own condition. */
     private Void sign(TransactionBuilder builder) {
         if (runs.incrementAndGet() == 1) {
-            appendEvent("frozen", "");
+            client.appendOnce(0, "freeze", new Draft("").event("frozen")).join();
         }
         builder.set(new Draft("").event("signed").tag(GOLD).unless(FROZEN).followedBy(followers()));
         return null;
@@ -144,7 +144,7 @@ class CombinedTest extends OnCluster {
             long balance = accounts.within(job).decide(job.key(), CombinedTest::deposit);
             result.set(new Draft(Long.toString(balance)).event("credited"));
             if (runs.incrementAndGet() == 1) {
-                accounts.decide("a", CombinedTest::deposit);
+                accounts.decide("a", NamedRequest.of("rival"), CombinedTest::deposit);
             }
         });
         appendEvent("paid", "{\"account\": \"a\"}");

@@ -54,7 +54,7 @@ class DatabaseWithWorkersTest extends OnCluster {
     }
 
     @ParameterizedTest
-    @CsvSource({"charged (none), '[1, 3, 4]'", "*, '[1, 3, 4]'", "other (none):ignored, [3]"})
+    @CsvSource({"charged (none), '[1, 4]'", "*, '[1, 4]'", "waltz-erased (none):ignored, [3]"})
     void theMarkAdvancesOverUndeclaredEventsAndOwnRecords(String events, String ids) throws Exception {
         client.append(0, event("waltz-jobs").followedBy(event("charged")).followedBy(event("waltz-timer"))).join();
         Stream.of(Vault.ERASED, null, "waltz-checkpoint")

@@ -194,7 +194,8 @@ class EntityDecisionTest extends OnCluster {
         inOneQueue(wallets, 40, number -> client.decide(List.of(wallets.entity("a")), NamedRequest.of("r" + number),
             context -> context.change(wallets.entity("a"), "1").attachments()
                 .followedBy(new JobTimer("remind", "t" + number).after(Duration.ofHours(1), new byte[0]))));
-        long appends = find("waltz-timer").stream().filter(timer -> !timer.groupContinues()).count();
+        // The records of one append have the same time.
+        long appends = find("waltz-timer").stream().map(Transaction::getTime).distinct().count();
         assertTrue(appends >= 1 && appends <= 10, appends + " appends");
         assertEquals(List.of(41L, 40), List.of(wallets.read("a"), find("waltz-timer").size()));
     }

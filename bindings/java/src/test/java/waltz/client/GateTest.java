@@ -109,14 +109,14 @@ class GateTest extends OnCluster {
     void anEntityMayNotDecrypt() throws SQLException {
         Vault vault = client.vault(new SqlKeyStore(pool));
         String secret = vault.encrypt("ada", new byte[] {1});
-        Entities<Long, String> customers = client.entities(new Sums("customer") {
+        Entities<Long, String> customers = service.entities(new Sums("customer") {
             @Override
             public Long apply(Long sum, String change) {
-                return sum + vault.decrypt(change).orElseThrow()[0];
+                return sum + vault.decrypt(secret).orElseThrow()[0];
             }
         }, 1);
         String error = assertThrows(IllegalArgumentException.class,
-            () -> customers.decide("ada", sum -> Changes.of(List.of(secret), null))).getMessage();
+            () -> customers.decide("ada", sum -> Changes.of(List.of("1"), null))).getMessage();
         assertTrue(error.contains("must not decrypt"), error);
     }
 

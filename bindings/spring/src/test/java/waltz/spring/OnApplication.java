@@ -158,6 +158,15 @@ abstract class OnApplication {
         };
     }
 
+    /** A handler has to name its writes. */
+    static Decision<Void> appendingOnce(String text) {
+        String name = UUID.randomUUID().toString();
+        return builder -> {
+            builder.once(name);
+            return appending(text).decide(builder);
+        };
+    }
+
     static void assertCausedBy(Class<? extends Throwable> expected, Throwable error) {
         assertTrue(Stream.iterate(error, cause -> cause != null, Throwable::getCause).anyMatch(expected::isInstance),
             () -> "expected " + expected.getSimpleName() + ", but got " + error);
@@ -412,7 +421,7 @@ abstract class OnApplication {
             List<String> first = notes();
             onOtherThread(() -> jdbc.update("INSERT INTO note (text) VALUES ('meanwhile')"));
             List<String> second = notes();
-            waltz.submit(1, appending("own"));
+            waltz.submit(1, appendingOnce("own"));
             return List.of(first, second, notes());
         }));
     }
@@ -423,7 +432,7 @@ abstract class OnApplication {
             boundaries.mandatory(this::sent);
             onOtherThread(() -> jdbc.update("INSERT INTO sent VALUES (1, 1)"));
             assertEquals(List.of(), sent());
-            waltz.submit(1, appending("own"));
+            waltz.submit(1, appendingOnce("own"));
             assertEquals(List.of(1), sent());
         }, HandlerMode.READ_ONLY)));
         String failure = failureOfJob((job, result) -> boundaries.mandatory(this::sent));
@@ -439,7 +448,7 @@ abstract class OnApplication {
             jdbc.update("INSERT INTO sent VALUES (1, 1)");
             assertThrows(DuplicateKeyException.class, () -> send(1));
             assertEquals(List.of(1), onOtherThread(this::sent));
-            waltz.submit(1, appending("own"));
+            waltz.submit(1, appendingOnce("own"));
             send(2);
             return sent();
         }));
