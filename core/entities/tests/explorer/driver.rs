@@ -448,7 +448,7 @@ impl World {
         let was_searching = std::mem::replace(&mut self.instances[instance].is_searching, true);
         assert!(!was_searching, "two searches run at a time");
         self.tell_of(instance, || format!("searches for names: {}", names.len()));
-        let delay = self.trip(instance);
+        let delay = self.trip(instance) + self.instances[instance].options.search;
         self.after(delay, instance, Event::Search(names));
     }
 

@@ -3,7 +3,7 @@
 //! | command | effect |
 //! |---|---|
 //! | `world [seed=0] [jitter] [limit=BYTES] [window=RECORDS]` | comes first; see [`Log`] |
-//! | `start NAME [distance=1] [lag=0] [think=0] [max-calls=N] [dies-claiming]` | starts an instance; see [`Options`] |
+//! | `start NAME [distance=1] [lag=0] [think=0] [search=0] [max-calls=N] [dies-claiming]` | starts an instance; see [`Options`] |
 //! | `kill NAME`, `close NAME`, `cut NAME for=TIME` | |
 //! | `call NAME KEYS [OPTION...] [times=1] [repeat=TIME]` | adds callers; calls are numbered from 0 |
 //! | `job NAME KEYS[,KEYS] [OPTION...] [times=1] [takes=1]` | adds jobs, with a decision for each `KEYS` |
@@ -114,6 +114,7 @@ impl World {
                 distance: command.time("distance").unwrap_or(millisecond),
                 lag: command.time("lag").unwrap_or_default(),
                 think: command.time("think").unwrap_or_default(),
+                search: command.time("search").unwrap_or_default(),
                 max_calls: command.number("max-calls").unwrap_or(usize::MAX),
                 dies_claiming: command.has("dies-claiming"),
             }),

@@ -47,6 +47,7 @@ transcripts! {
     record_limit
     lower_limit
     timeouts
+    abandoned_search
     blocked_entity
     slow_instance
     dead_claimant

@@ -31,6 +31,8 @@ pub(crate) struct Options {
     pub(crate) lag: Duration,
     /// The time that one run of a decision takes.
     pub(crate) think: Duration,
+    /// How much longer a search for names takes, as when it waits for the archive.
+    pub(crate) search: Duration,
     pub(crate) max_calls: usize,
     /// Whether it is killed once its first claim is committed.
     pub(crate) dies_claiming: bool,

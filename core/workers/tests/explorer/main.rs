@@ -16,6 +16,7 @@ mod script;
 mod transcripts;
 mod world;
 
+use std::hash::{BuildHasher, RandomState};
 use std::panic::catch_unwind;
 
 use scenarios::Scenario;
@@ -114,7 +115,8 @@ fn a_log_of_timers_gets_checkpoints() {
 #[test]
 #[ignore = "minutes: for a change of the rules"]
 fn no_rule_is_broken_in_many_more_runs() {
-    assert_no_violation(SEEDS..30 * SEEDS);
+    let first = RandomState::new().hash_one(()) >> 16;
+    assert_no_violation(first..first + 30 * SEEDS);
 }
 
 #[test]
