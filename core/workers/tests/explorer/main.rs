@@ -102,7 +102,9 @@ fn no_rule_is_broken() {
 
 #[test]
 fn an_exhausted_job_may_be_parked_when_its_process_is_killed() {
-    assert_eq!(violation(Scenario::Exhaustion, 45, Planted::NONE), None);
+    for seed in [45, 1_052_728_640] {
+        assert_eq!(violation(Scenario::Exhaustion, seed, Planted::NONE), None);
+    }
 }
 
 #[test]

@@ -9,6 +9,7 @@ use waltz_protocol::time::WallTime;
 use waltz_workers::Record;
 use waltz_workers::queue::Queue;
 use waltz_workers::queue::format::{DELIVERY, KeyHash, MemberId, Progress, Step};
+use waltz_workers::queue::reason;
 
 use crate::log::Log;
 
@@ -116,6 +117,8 @@ pub(crate) struct Job {
     pub(crate) finished_parts: usize,
     /// The recorded failures since the last finished part.
     pub(crate) failures: u32,
+    /// Whether the log says that its attempts are used up.
+    pub(crate) is_used_up: bool,
     /// Whether the function that ends an exhausted job has started.
     pub(crate) is_exhausted: bool,
 }
@@ -304,8 +307,10 @@ impl Oracle {
                         job.behaviour != Behaviour::NeedsUpgrade,
                         "job {number} uses an attempt while it waits for an upgrade"
                     );
-                    // A function that kills its process parks the job, and a kill from outside looks the same.
-                    let function_has_died = job.is_exhausted && error.contains("the process ended");
+                    // A function that kills its process parks the job. A kill from outside looks the same, even between
+                    // the claim and the function's start.
+                    let function_has_died = job.is_used_up && error.contains("the process ended");
+                    job.is_used_up |= reason::of_exhausted(error).is_some();
                     assert!(
                         retry_after.is_some() || !self.ends_exhausted || function_has_died,
                         "job {number} is parked although a function would end it: {error}"

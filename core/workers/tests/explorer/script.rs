@@ -251,6 +251,7 @@ impl World {
             is_delivered: false,
             finished_parts: 0,
             failures: 0,
+            is_used_up: false,
             is_exhausted: false,
         });
     }
