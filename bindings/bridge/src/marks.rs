@@ -443,7 +443,10 @@ impl Session {
                 guard.statement_failed(&take_failure(&mut given)?);
                 Value::Nothing
             }
-            "key_generated" => guard.key_generated(given.text("a column")?).into(),
+            "key_generated" => {
+                guard.key_generated(given.text("a column")?);
+                Value::Nothing
+            }
             "request_commit" => guard.request_commit().into(),
             "is_interrupted" => self.backend.is_interrupted().into(),
             "may_have_rolled_back" => {

@@ -117,6 +117,7 @@ pub(crate) async fn applying<T>(events: Option<Events>, work: impl Future<Output
 }
 
 /// The declaration of the database whose `apply` this thread is running.
+#[cfg(feature = "erasure")]
 pub(crate) fn applying_database() -> Option<Events> {
     current(&APPLYING)
 }
