@@ -24,7 +24,8 @@ pub(super) async fn with_store(test: impl AsyncFnOnce(&Store, &Client)) {
     });
     let store = Store::start(pool, keys, async |it| cluster.client(it).await).await.unwrap();
     let other_service = cluster.client(NoDatabase::newest()).await;
-    Checks::new().run(&store.client, &store.database, test(&store, &other_service)).await;
+    let test = async |store: &Store| test(store, &other_service).await;
+    Checks::new().run(&store.client, &store.database, test(&store)).await;
     store.client.close().await;
 }
 
