@@ -34,8 +34,8 @@ impl Opening {
     }
 }
 
-/// The events that a process is about to add without a higher version. Those that the log already has would never become
-/// jobs, so it may add them only while there is none.
+/// Returns the event names that a process is about to add without a higher version. Earlier transactions with these names
+/// would never become jobs, so the process may add the names only if the log has no such transaction.
 pub fn unconfirmed_events(own: &Definition, stored: &Definitions) -> Vec<String> {
     let current = stored.current();
     if stored.relation_of(own) != Relation::Newer || own.version > current.version {

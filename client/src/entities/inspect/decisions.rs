@@ -26,7 +26,7 @@ pub(super) struct Context {
     pub(super) read_bytes: usize,
 }
 
-/// What is kept of a transaction of the group, whose data may be large.
+/// A transaction of the group without its data, which may be large.
 struct Member {
     id: TransactionId,
     request: Option<String>,
