@@ -55,7 +55,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     let importers = Importers { world, config, acknowledged: Arc::default() };
     importers.disturb(&stage.plan).await;
     // A cluster that does not recover is reported by the caller.
-    let _ = stage.whole.clone().wait_for(Option::is_some).await;
+    stage.recovery.wait().await;
     let rows = rows_at(Time::ZERO + stage.plan.storm);
     let has_archive = stage.plan.archive;
     let audit = stage.world.start(&Address("auditor".to_owned()), move |host| async move {

@@ -69,7 +69,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     (0..stage.plan.services)
         .for_each(|process| world.crash(&service_host(process), Crash::Process));
     // A cluster that does not recover is reported by the caller.
-    let _ = stage.whole.clone().wait_for(Option::is_some).await;
+    stage.recovery.wait().await;
     world.crash(&operator, Crash::Process);
     let this = scene.clone();
     let audit = world.start(&operator, move |host| async move {

@@ -45,7 +45,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
 /// Runs the scenario after the fault phase. Returns the number of transactions, and the first violation.
 pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     // A cluster that does not recover is reported by the caller.
-    let _ = stage.whole.clone().wait_for(Option::is_some).await;
+    stage.recovery.wait().await;
     let world = &stage.world;
     let random = stage.world.random();
     let stage = stage.clone();

@@ -7,7 +7,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use madsim::time::{sleep, timeout};
-use tokio::sync::watch;
 use waltz_core::id::PartitionId;
 use waltz_core::planted::Planted;
 use waltz_core::time::Time;
@@ -262,7 +261,6 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     let witness = Witness::new(world.clone(), history.clone(), &plan);
     let operations = Operations::new(world.clone());
     let peaks = Peaks::watch(world.clone(), history.clone());
-    let (is_whole, whole) = watch::channel(None);
     let stage = Stage {
         world: world.clone(),
         cluster: cluster.clone(),
@@ -271,7 +269,7 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
         operations: operations.clone(),
         followers: Followers::default(),
         seed: request.seed,
-        whole,
+        recovery: workloads::Recovery::default(),
     };
     let operator = stage.operator(history.clone());
     let hosts = workloads::hosts(&plan);
@@ -293,15 +291,14 @@ async fn scenario(world: SimWorld, request: Request, remains: Remains) -> (Summa
     let chaos = madsim::task::spawn({
         let cluster = cluster.clone();
         let plan = plan.clone();
+        let recovery = stage.recovery.clone();
         async move {
             let mut unsettled = storm(&operator, &hosts).await;
             unsettled.extend(repaired(&cluster).await);
             if plan.shards {
                 unsettled.extend(shards::shared(&cluster, &plan).await);
             }
-            if unsettled.is_empty() {
-                is_whole.send_replace(Some(operator));
-            }
+            recovery.announce(unsettled.is_empty().then_some(operator));
             unsettled
         }
     });

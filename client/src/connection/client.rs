@@ -233,11 +233,8 @@ impl Client {
 
     /// Waits until the client has stopped, and returns the reason. The future does not keep the client open.
     pub fn closed(&self) -> impl Future<Output = ClientEnd> + Send + 'static {
-        let mut end = self.shared.end.subscribe();
-        async move {
-            let end = end.wait_for(Option::is_some).await.ok().and_then(|end| *end);
-            end.unwrap_or(ClientEnd::Abandoned)
-        }
+        let end = self.shared.end.clone();
+        async move { *end.wait().await }
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use waltz_core_client::read_model::SkippedChange;
 use waltz_core_client::{ClientMachine, Events};
 use waltz_protocol::id::{ClusterKey, LogId, Mark, PartitionId, TransactionId};
@@ -62,7 +62,7 @@ pub(crate) struct Shared {
     pub(crate) kept_decisions: crate::connection::dynamic::kept::KeptDecisions,
     pub(crate) closing_check: PendingCheck,
     /// Why the client has ended, once it has.
-    pub(crate) end: watch::Sender<Option<ClientEnd>>,
+    pub(crate) end: Arc<SetOnce<ClientEnd>>,
     pub(crate) telemetry: Telemetry,
     pub(crate) permits: Arc<CallPermits>,
 }
@@ -99,7 +99,7 @@ impl Shared {
             extensions: Default::default(),
             kept_decisions: Default::default(),
             closing_check: PendingCheck::default(),
-            end: watch::Sender::new(None),
+            end: Arc::default(),
             permits: CallPermits::new(most, telemetry.pending.clone()),
             telemetry,
         })
@@ -213,7 +213,7 @@ impl Shared {
         &self,
         read: impl FnOnce(&ClientMachine) -> T,
     ) -> Result<T, ClientEnd> {
-        if let Some(end) = *self.end.borrow() {
+        if let Some(&end) = self.end.get() {
             return Err(end);
         }
         let machine = self.monitor.machine.get().map(SharedMachine::lock);

@@ -79,7 +79,7 @@ pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
     serving.calm();
     copy.calm();
     // A cluster that does not recover is reported by the caller.
-    let _ = stage.whole.clone().wait_for(Option::is_some).await;
+    stage.recovery.wait().await;
     let is_cluster_healthy = stage.plan.faults.is_empty();
     let audit = stage.world.start(&late_host(), move |host| async move {
         let config = deployment.config.clone();

@@ -80,7 +80,7 @@ impl<N: Note> Instance<N> {
         let callers = join_all((0..CALLERS).map(|_| self.keep_calling(Random::new(random.bits()))));
         join(callers, self.keep_following(Random::new(random.bits()))).await;
         // `perform` reports a cluster that does not heal.
-        _ = run.healed.clone().wait_for(|is_healed| *is_healed).await;
+        run.healed.wait().await;
         if self.number == 0 {
             self.complete_coverage(&mut random).await;
         }
@@ -108,10 +108,11 @@ impl<N: Note> Instance<N> {
 
     /// Reacts to the decisions of other instances, before this instance's feed can have shown them.
     async fn keep_following(&self, mut random: Random) {
-        let mut news = self.run.acknowledged.subscribe();
+        let mut news = self.run.news.notified();
         let time_left = || self.run.storm_end.since(self.run.world.now());
-        while timeout(time_left(), news.changed()).await.is_ok() && !time_left().is_zero() {
-            let (author, decision) = news.borrow_and_update().clone();
+        while timeout(time_left(), news).await.is_ok() && !time_left().is_zero() {
+            news = self.run.news.notified();
+            let (author, decision) = self.run.acknowledged.lock().expect("no holder panics").clone();
             if author != self.number {
                 self.follow(decision, &mut random).await;
             }

@@ -35,7 +35,7 @@ mod service;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ use madsim::task::JoinHandle;
 use madsim::time::{sleep, timeout};
 use observations::Observations;
 use request::Decision;
-use tokio::sync::{Barrier, watch};
+use tokio::sync::{Barrier, Notify, SetOnce};
 use waltz_client::{ClientConfig, PartitionId};
 use waltz_core::io::Address;
 use waltz_core::partition::retention::RetentionConfig;
@@ -91,8 +91,10 @@ struct Run {
     /// How many bytes of padding the history of the busy account still has to get.
     padding: AtomicI64,
     /// The latest decision that other instances are to follow up on, with the number of its instance.
-    acknowledged: watch::Sender<(u32, Decision)>,
-    healed: watch::Receiver<bool>,
+    acknowledged: Mutex<(u32, Decision)>,
+    /// Announces each change of `acknowledged`.
+    news: Notify,
+    healed: SetOnce<()>,
     /// The instances meet before and after the contest.
     barrier: Barrier,
     is_contest_over: AtomicBool,
@@ -126,7 +128,6 @@ pub(crate) async fn perform(
     let Stage { world, plan, .. } = stage;
     let mut random = world.random();
     let observations = Observations::new(world.clone(), history.clone());
-    let (heal, healed) = watch::channel(false);
     // With the lower record limit, a history that is long enough for snapshots would take too many transactions.
     let padding = SNAPSHOT_BYTES / if plan.record_bytes < LIMITS.record { 8 } else { 1 };
     let run = &Arc::new(Run {
@@ -141,8 +142,9 @@ pub(crate) async fn perform(
         rivals: [1, 4][below(&mut random, 2)],
         storm_end: world.now() + plan.storm,
         padding: AtomicI64::new(padding),
-        acknowledged: watch::Sender::default(),
-        healed,
+        acknowledged: Mutex::default(),
+        news: Notify::new(),
+        healed: SetOnce::new(),
         barrier: Barrier::new(plan.services as usize),
         is_contest_over: AtomicBool::new(false),
     });
@@ -158,9 +160,9 @@ pub(crate) async fn perform(
         instances[number] = start(run, number as u32, Task::Serve);
     }
     // The caller reports a cluster that does not heal.
-    let is_whole = stage.whole.clone().wait_for(Option::is_some).await.is_ok();
+    let is_whole = stage.recovery.wait().await.is_some();
     observations.lock().healed = is_whole.then(|| world.now());
-    heal.send_replace(true);
+    _ = run.healed.set(());
     if !all_end(instances).await {
         observations.accuse("calls or jobs do not end although the cluster has healed".to_owned());
     } else if !all_end(start_all(Task::Audit)).await {

@@ -240,7 +240,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
     let deployment =
         Deployment { world: stage.world.clone(), config: stage.client_config(), databases, state };
     let storm = stage.plan.storm;
-    let mut whole = stage.whole.clone();
+    let recovery = stage.recovery.clone();
     let checked = stage.world.start(&Address("auditor".to_owned()), move |host| async move {
         let deployment = &deployment;
         let mut random = host.random();
@@ -267,7 +267,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
                 return violation;
             }
             // A cluster that does not recover is reported by the caller.
-            let _ = whole.wait_for(Option::is_some).await;
+            recovery.wait().await;
             deployment.state().is_closing.fill(true);
             let mut ledger = Ledger::default();
             drain(deployment, client, &mut ledger, 0).await?;

@@ -59,7 +59,7 @@ async fn share_jobs(stage: &Stage) -> anyhow::Result<u64> {
     let config = stage.client_config();
     let storm = stage.plan.storm;
     let service = Service::new(stage.world.clone(), config.clone());
-    let mut whole = stage.whole.clone();
+    let recovery = stage.recovery.clone();
     let checked = stage.world.start(&Address("auditor".to_owned()), move |host| async move {
         let client = Client::connect_on(
             host.runtime(),
@@ -71,7 +71,7 @@ async fn share_jobs(stage: &Stage) -> anyhow::Result<u64> {
         let disturb = Box::pin(async {
             service.disturb(storm).await;
             // A cluster that does not recover is reported by the caller.
-            let _ = whole.wait_for(Option::is_some).await;
+            recovery.wait().await;
         });
         let follow = Box::pin(async {
             loop {

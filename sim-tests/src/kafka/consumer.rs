@@ -61,7 +61,7 @@ impl Consumer {
         + Send
         + 'static,
     ) -> Result<T, ErrorCode> {
-        let is_stormy = self.stage.whole.borrow().is_none();
+        let is_stormy = !self.stage.recovery.is_complete();
         self.coordinator.take_if(|listener| {
             if is_stormy { self.random.bits().is_multiple_of(20) } else { listener.is_rival }
         });
@@ -107,7 +107,7 @@ impl Consumer {
             sleep(self.random.between(Duration::ZERO, PAUSE)).await;
             let who = who.clone();
             let result = match self.random.bits() % 100 {
-                0 if self.stage.whole.borrow().is_none() => {
+                0 if !self.stage.recovery.is_complete() => {
                     self.call(|group| Box::pin(async move { group.leave(&[who.member]).await }))
                         .await?;
                     Err(ErrorCode::UnknownMemberId)
@@ -126,7 +126,7 @@ impl Consumer {
                         .map(|()| self.oracle.committed(&positions))
                 }
             };
-            if self.stage.whole.borrow().is_none() && self.random.bits().is_multiple_of(12) {
+            if !self.stage.recovery.is_complete() && self.random.bits().is_multiple_of(12) {
                 self.monitor();
             }
             // Like Kafka's clients, it keeps its partitions while it looks for the coordinator.

@@ -64,7 +64,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
         }
     }
     // If the storm does not end, the caller reports why.
-    if stage.whole.clone().wait_for(Option::is_some).await.is_err() {
+    if stage.recovery.wait().await.is_none() {
         return oracle.finish();
     }
     // One member after the other dies, and the rest must take its partitions.

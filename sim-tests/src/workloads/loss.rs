@@ -33,13 +33,11 @@ enum Manner {
 /// the node back. Says what did not go on in time.
 pub(super) async fn survive<S: State>(stage: &Stage, instance: &Instance<S>) -> Vec<String> {
     let Stage { world, cluster, plan, .. } = stage;
-    let mut whole = stage.whole.clone();
     // What does not settle is told of where the storm ends.
-    let operator = match timeout(3 * TIMEOUT, whole.wait_for(Option::is_some)).await {
-        Ok(Ok(operator)) if plan.calm.is_none() && plan.quota_bytes().is_none() => operator.clone(),
+    let operator = match timeout(3 * TIMEOUT, stage.recovery.wait()).await {
+        Ok(Some(operator)) if plan.calm.is_none() && plan.quota_bytes().is_none() => operator,
         _ => return Vec::new(),
     };
-    let operator = operator.expect("it was waited for");
     let mut random = world.random();
     let index = (random.bits() % u64::from(plan.shape.nodes)) as u32;
     let is_spare = of_process(plan, index).all(|shard| operator.can_do_without(shard));

@@ -33,7 +33,7 @@ use app::{App, State};
 use bank::Bank;
 use drive::drive;
 use followers::Followers;
-use tokio::sync::watch;
+use tokio::sync::SetOnce;
 use waltz_client::ClientConfig;
 use waltz_core::io::Address;
 use waltz_runtime_sim::SimWorld;
@@ -113,8 +113,25 @@ pub(crate) struct Stage {
     pub(crate) operations: Operations,
     pub(crate) followers: Followers,
     pub(crate) seed: u64,
-    /// The operator, once the storm is over and everything is whole again.
-    pub(crate) whole: watch::Receiver<Option<Operator>>,
+    pub(crate) recovery: Recovery,
+}
+
+/// The outcome of the storm: the operator if the cluster has recovered. If it has not, `run.rs` reports why.
+#[derive(Clone, Default)]
+pub(crate) struct Recovery(Arc<SetOnce<Option<Operator>>>);
+
+impl Recovery {
+    pub(crate) fn announce(&self, operator: Option<Operator>) {
+        assert!(self.0.set(operator).is_ok(), "a run has one storm");
+    }
+
+    pub(crate) async fn wait(&self) -> Option<Operator> {
+        self.0.wait().await.clone()
+    }
+
+    pub(crate) fn is_complete(&self) -> bool {
+        self.0.get().is_some_and(Option::is_some)
+    }
 }
 
 impl Stage {

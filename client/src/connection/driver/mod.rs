@@ -216,7 +216,7 @@ struct End {
 
 impl Drop for End {
     fn drop(&mut self) {
-        self.shared.end.send_replace(Some(self.why));
+        _ = self.shared.end.set(self.why);
     }
 }
 

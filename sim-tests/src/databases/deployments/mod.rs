@@ -47,8 +47,7 @@ pub(super) fn prepare(plan: &mut Plan) {
 
 /// Returns the number of transactions in the log, and the violations.
 pub(super) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
-    let mut whole = stage.whole.clone();
-    let operator = whole.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+    let operator = stage.recovery.wait().await;
     // A cluster that does not start is reported by the caller.
     let Some(history) = operator.map(|it| it.history) else { return (0, Vec::new()) };
     let database = Database::with_accounts(stage.world.random());

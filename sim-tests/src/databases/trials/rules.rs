@@ -69,8 +69,8 @@ pub(super) async fn perform(stage: &Stage, mut deployment: Deployment) -> anyhow
         deployment.database.behave_like_postgres();
     }
     deployment.config = deployment.config.request_timeout(5 * SECOND).mount_timeout(10 * SECOND);
-    let mut own = stage.clone();
-    own.whole.wait_for(Option::is_some).await?;
+    stage.recovery.wait().await.context("the cluster has not started")?;
+    let own = stage.clone();
     let running = stage.world.start(&service_host(0), move |host| async move {
         let situation = Situation { host, deployment };
         match case {

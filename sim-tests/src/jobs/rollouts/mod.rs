@@ -47,7 +47,7 @@ pub(crate) fn prepare(plan: &mut Plan) {
 pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
     let config = stage.client_config();
     let storm = stage.plan.storm;
-    let mut whole = stage.whole.clone();
+    let recovery = stage.recovery.clone();
     let choice = stage.world.random().bits() % 4;
     let processes = Fleet::new(stage.world.clone(), config.clone(), choice == 0);
     let fleet = processes.clone();
@@ -63,7 +63,7 @@ pub(super) async fn perform(stage: &Stage) -> anyhow::Result<u64> {
         );
         select(Box::pin(disturb), pin!(sleep(storm))).await;
         // A cluster that does not recover is reported by the caller.
-        let _ = whole.wait_for(Option::is_some).await;
+        recovery.wait().await;
         recover(fleet, client).await?;
         let (of_schedules, of_orders) =
             join(schedules::check(client, random.bits()), check_orders_finish(client)).await;

@@ -195,7 +195,7 @@ pub(crate) async fn perform(stage: &Stage) -> (u64, Vec<String>) {
 /// Has a member and a consumer without membership read the log `default`, while consumers and listeners are killed.
 /// Returns the number of their commits, or `None` if the storm does not end.
 async fn read_through_storm(site: &Site) -> Option<u64> {
-    let Stage { world, plan, whole, .. } = &site.stage;
+    let Stage { world, plan, recovery, .. } = &site.stage;
     let mut random = world.random();
     let end = world.now() + plan.storm;
     let writer = madsim::task::spawn({
@@ -228,7 +228,7 @@ async fn read_through_storm(site: &Site) -> Option<u64> {
             other => std::mem::replace(&mut running[other % 2], start(&readers[other % 2])).abort(),
         }
     }
-    whole.clone().wait_for(Option::is_some).await.ok()?;
+    recovery.wait().await?;
     let catch_up = async {
         writer.await.expect("nobody ends the writer");
         let ends = site.ends().await;
