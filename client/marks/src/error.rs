@@ -197,12 +197,27 @@ pub enum DeclarationError {
          nothing ever refers to the value, add \"{0}\" to the option `generated_columns`"
     )]
     GeneratedKey(String),
+    /// The marks table has recorded none of the application's tables.
+    #[error(
+        "the marks table {marks} belongs to a service with other tables. Services that share it would each miss the \
+         transactions that the other applies, so this one applies nothing. Give it a marks table of its own, and rebuild \
+         its tables if it has run before. If you have only renamed all of its tables, run \
+         `DELETE FROM {marks} WHERE partition_id = {}` instead",
+        .row.0
+    )]
+    OtherOwner {
+        /// The name of the marks table.
+        marks: String,
+        /// The partition number of the row that names the owner.
+        row: PartitionId,
+    },
     /// The application spreads its keys over another number of partitions than the database has recorded.
     #[error(
         "the service now spreads its keys over {declared} partitions, but its database has recorded {recorded}. Keys would \
          move to partitions in which their locks don't hold, so this instance decides nothing. Set the number back to \
          {recorded} (`waltz.partitions` in Spring), and use `Layouts` to put new keys into more partitions. If the log has \
-         no transaction of this service yet, stop all instances and delete the row {row} of the marks table instead"
+         no transaction of this service yet, stop all instances and delete the row {} of the marks table instead",
+        .row.0
     )]
     KeysMoved {
         /// The application's number.

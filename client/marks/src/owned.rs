@@ -44,6 +44,11 @@ impl OwnedTables {
         &self.names
     }
 
+    /// The names in lower case, without their schemas.
+    pub(crate) fn bare_names(&self) -> impl Iterator<Item = String> {
+        self.names.iter().map(|name| split(name).1.to_lowercase())
+    }
+
     /// Whether the declaration has exactly this lower-case name.
     pub(crate) fn has_spelling(&self, name: &str) -> bool {
         self.names.iter().any(|declared| declared.to_lowercase() == name)

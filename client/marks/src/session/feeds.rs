@@ -29,6 +29,7 @@ impl<E> Session<E> {
             self.begin(Mode::Autocommit).await?;
             let server = self.server().await?;
             if registers {
+                self.register_tables(layout).await?;
                 self.register_key_partitions(layout).await?;
                 self.register_events(layout, &events).await?;
             }

@@ -16,6 +16,7 @@ mod lookalikes;
 pub(crate) mod migrate;
 mod migrations;
 pub(crate) mod observe;
+mod owner;
 pub(crate) mod position;
 mod prepared;
 mod repairs;

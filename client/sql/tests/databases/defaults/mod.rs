@@ -7,6 +7,7 @@ mod consumers;
 mod decisions;
 mod drivers;
 mod events;
+mod owners;
 mod stored;
 mod writes;
 
