@@ -16,9 +16,17 @@ pub(super) struct Request {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     Read,
-    Write,
+    Insert,
+    /// It may destroy a key.
+    Update,
     /// It need not be durable before the first write.
     Create,
+}
+
+impl Kind {
+    pub(super) fn writes_keys(self) -> bool {
+        matches!(self, Self::Insert | Self::Update)
+    }
 }
 
 impl Request {
@@ -29,15 +37,19 @@ impl Request {
                 true => sql.to_owned(),
                 false => sql.replace("$1", "?").replace("$2", "?"),
             };
-            (Kind::Write, (sql, vec![value.to_owned(), name.to_owned()]))
+            (sql, vec![value.to_owned(), name.to_owned()])
         };
         let (kind, (sql, parameters)) = match operation {
             KeyOperation::Create => (Kind::Create, (KeyTable::CREATE.to_owned(), Vec::new())),
             KeyOperation::Get(names) => (Kind::Read, KeyTable::get_entries(is_postgres, names)),
-            KeyOperation::Insert(name, value) => single(KeyTable::INSERT, name, value),
-            KeyOperation::Update(name, value) => single(KeyTable::UPDATE, name, value),
+            KeyOperation::Insert(name, value) => {
+                (Kind::Insert, single(KeyTable::INSERT, name, value))
+            }
+            KeyOperation::Update(name, value) => {
+                (Kind::Update, single(KeyTable::UPDATE, name, value))
+            }
             KeyOperation::InsertEntries(entries) => {
-                (Kind::Write, KeyTable::insert_entries(is_postgres, entries))
+                (Kind::Insert, KeyTable::insert_entries(is_postgres, entries))
             }
         };
         Self { sql, parameters, kind }

@@ -7,7 +7,7 @@
 
 use std::sync::atomic::Ordering;
 
-use super::attempt::{Attempt, Kind, Outcome, Request};
+use super::attempt::{Attempt, Outcome, Request};
 use super::{KeyDriver, KeyRules, LOCK_TIMEOUT, require_sync};
 
 /// The first missing setting, if there is one, and the declaration of disposable keys.
@@ -31,7 +31,7 @@ pub(super) async fn perform<D: KeyDriver>(
         let short = LOCK_TIMEOUT.to_string();
         attempt.set(&set(&short, &short), set(&tables, &rows)).await?;
     }
-    if request.kind == Kind::Write {
+    if request.kind.writes_keys() {
         let [missing, disposable] = attempt.row(DURABILITY).await?;
         require_sync::<D>(&missing, &disposable, "@waltz.disposable_keys")?;
     }

@@ -77,7 +77,7 @@ async fn in_transaction<D: KeyDriver>(
         TIMEOUTS[0]
     );
     let [fsync, disposable, _, _, _] = attempt.row(&settings).await?;
-    if request.kind == Kind::Write {
+    if request.kind.writes_keys() {
         let missing = if fsync == "off" { "fsync = on" } else { "" };
         require_sync::<D>(missing, &disposable, "waltz.disposable_keys")?;
     }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use sqlx::postgres::PgPoolOptions;
-use sqlx::{AssertSqlSafe, Executor, MySql, PgPool, Postgres};
+use sqlx::sqlite::{SqliteConnectOptions, SqliteJournalMode};
+use sqlx::{AssertSqlSafe, Executor, MySql, PgPool, Postgres, SqlitePool};
 use tokio::time::{sleep, timeout};
 use waltz_client::erasure::KeyStore;
 use waltz_databases::{Kind, needs};
@@ -56,6 +57,31 @@ async fn keys_and_erasures_survive_a_crash_of_postgres_with_asynchronous_commits
         assert_eq!(changed, ["synchronous_commit=off"]);
         crash(&place).await;
         assert_eq!(value(&store, name).await, written);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_sqlite_keep_no_destroyed_key() {
+    for mode in [SqliteJournalMode::Wal, SqliteJournalMode::Delete] {
+        let folder = tempfile::tempdir().unwrap();
+        let options = SqliteConnectOptions::new().filename(folder.path().join("keys"));
+        let options = options.journal_mode(mode).create_if_missing(true);
+        let store =
+            SqlKeyStore::open(SqlitePool::connect_with(options).await.unwrap()).await.unwrap();
+        let key = |person: u32| format!("secret-{person:057}");
+        for person in 0..200 {
+            store.insert(&person.to_string(), &key(person)).await.unwrap();
+        }
+        let erased = || (0..200).step_by(3);
+        for person in erased() {
+            store.update(&person.to_string(), "erased").await.unwrap();
+        }
+        let files = std::fs::read_dir(folder.path()).unwrap();
+        let bytes = Vec::from_iter(files.flat_map(|it| std::fs::read(it.unwrap().path()).unwrap()));
+        let stored = String::from_utf8_lossy(&bytes);
+        assert!(stored.contains(&key(1)));
+        let remaining = Vec::from_iter(erased().filter(|person| stored.contains(&key(*person))));
+        assert!(remaining.is_empty(), "{mode:?}: {remaining:?}");
     }
 }
 
