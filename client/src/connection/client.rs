@@ -128,6 +128,9 @@ impl Client {
         if config.bootstrap.is_empty() {
             return Err(ConnectError::NoAddress);
         }
+        if callbacks.trials().is_some() && !callbacks.read_model_kinds().is_empty() {
+            return Err(ConnectError::ReadModelWithTrials);
+        }
         let runtime = match &config.tls {
             Some(files) => runtime.secured(files).map_err(ConnectError::Tls)?,
             None => runtime,

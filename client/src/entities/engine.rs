@@ -162,6 +162,7 @@ pub(super) async fn call_in(
     let (first, first_key) = entities[0].clone();
     let kind @ Kind { owner, client, .. } = &first.kind;
     let began = client.clock.now();
+    entities.iter().try_for_each(|(store, _)| store.kind.check_partitions())?;
     if let Some(staging) = &staging {
         staging.admit(owner.id(), partition, first_key)?;
     }
@@ -183,7 +184,6 @@ pub(super) async fn call_in(
         members,
         stores,
         decision,
-        request_text: request.as_ref().and_then(Request::text),
         request: request.map(Request::into_name).transpose()?,
         staging,
         trace,

@@ -114,6 +114,20 @@ pub enum EntityError {
         /// What the log has instead.
         found: String,
     },
+    /// The log has fewer partitions than this program spreads the entities over.
+    #[error(
+        "this program spreads the entities {kind:?} over {partitions} partitions, but the log has only {in_log}. Pass \
+         {in_log} as their number of partitions if none of them exists yet, or else add the missing partitions with \
+         `waltz admin partition add --total {partitions}`"
+    )]
+    TooFewPartitions {
+        /// The entity type.
+        kind: String,
+        /// The program's number of partitions.
+        partitions: u32,
+        /// The log's number of partitions.
+        in_log: u32,
+    },
     /// The log does not tell this program which partition has an entity.
     #[error("the entities {kind:?} can't be located: {reason}")]
     Unlocatable {
@@ -224,6 +238,7 @@ impl Classify for EntityError {
             | Self::NoReadModel(_)
             | Self::OutsideJob { .. } => ErrorKind::Invalid,
             Self::Layout { .. }
+            | Self::TooFewPartitions { .. }
             | Self::Unlocatable { .. }
             | Self::NotBlocked(..)
             | Self::Reused(_) => ErrorKind::Refused,

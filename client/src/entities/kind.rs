@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use waltz_protocol::planted::Planted;
 
+use super::error::EntityError;
 use super::format::Name;
 use super::model::Model;
 use super::refusals::Refusals;
@@ -40,6 +41,20 @@ impl Kind {
             planted: Planted::NONE,
             has_code: true,
             refusals: Arc::default(),
+        }
+    }
+
+    /// Fails if the log is known to lack some of the type's partitions.
+    pub(super) fn check_partitions(&self) -> Result<(), EntityError> {
+        let (partitions, in_log) =
+            (self.partitions, self.owner.partitions().max(self.client.partitions()));
+        match self.has_code && (1..partitions).contains(&in_log) {
+            true => Err(EntityError::TooFewPartitions {
+                kind: self.text.to_string(),
+                partitions,
+                in_log,
+            }),
+            false => Ok(()),
         }
     }
 

@@ -186,8 +186,10 @@ async fn record(kind: &Kind, key: &str) -> Result<RecordedLayout, EntityError> {
             Recorded::Same(layout) => return Ok(layout),
             Recorded::Missing(mark) => mark,
         };
+        // The call may have begun before the client knew the log.
+        kind.check_partitions()?;
         let has_checked_all = sample(kind).await?;
-        for partition in 0..kind.partitions.min(client.partitions()) {
+        for partition in 0..kind.partitions {
             hold(client, PartitionId(partition)).await?;
         }
         let example = Some((key.to_owned(), kind.model.home(key).await?));

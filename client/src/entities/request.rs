@@ -1,8 +1,8 @@
 //! `Request`, the name and the fingerprint of a decision on entities, and how the log stores them.
 //!
 //! The last transaction of the decision writes the name's lock. It has the label `waltz-fingerprint` if the caller has
-//! given a fingerprint, and `waltz-answer` if the decision stores its answer, as JSON. The label `waltz-request` has the name
-//! itself, only to be shown to operators. A name that is longer than 256 bytes, or was given to `once`, has no such label.
+//! given a fingerprint, and `waltz-answer` if the decision stores its answer, as JSON. The name itself may be personal data, and
+//! is not stored. Version 0.2.0 wrote it into the label `waltz-request`, which nothing reads.
 
 use sha2::{Digest, Sha256};
 use waltz_entities::{Earlier, Name};
@@ -12,8 +12,6 @@ use crate::values::context::AppendRequest;
 use crate::values::request_name::RequestName;
 use crate::values::transaction::Transaction;
 
-const TEXT: &str = "waltz-request";
-const LONGEST_TEXT: usize = 256;
 const FINGERPRINT: &str = "waltz-fingerprint";
 const ANSWER: &str = "waltz-answer";
 /// How much of a fingerprint's SHA-256 is stored.
@@ -29,8 +27,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Takes a name as [`RequestName::new`] does. The log also stores the name's text, which every reader can see and
-    /// nobody can erase, so keep personal data out of it.
+    /// Takes a name as [`RequestName::new`] does.
     pub fn new(name: impl Into<String>) -> Self {
         Self { name: name.into(), fingerprint: None, is_strict: false }
     }
@@ -50,11 +47,6 @@ impl Request {
     #[must_use]
     pub fn strict(self) -> Self {
         Self { is_strict: true, ..self }
-    }
-
-    /// The name, if it is short enough to be stored.
-    pub(super) fn text(&self) -> Option<String> {
-        (self.name.len() <= LONGEST_TEXT).then(|| self.name.clone())
     }
 
     /// Refuses the empty name. It usually stands for a missing header, and would make unrelated calls repeat each other.
@@ -79,7 +71,6 @@ impl<T: Into<String>> From<T> for Request {
 pub(super) fn naming(
     mut request: AppendRequest,
     names: &[Name],
-    text: Option<String>,
     answer: Option<String>,
 ) -> AppendRequest {
     for Name { lock, fingerprint, .. } in names {
@@ -87,13 +78,7 @@ pub(super) fn naming(
         request =
             fingerprint.iter().fold(request, |request, hash| request.label(FINGERPRINT, hash));
     }
-    let request = text.into_iter().fold(request, |request, text| request.label(TEXT, text));
     answer.into_iter().fold(request, |request, answer| request.label(ANSWER, answer))
-}
-
-/// The request name that the last transaction of a decision has stored.
-pub(super) fn text_of(transaction: &Transaction) -> Option<&str> {
-    transaction.label(TEXT)
 }
 
 /// Reads what a transaction with a request name has stored.
@@ -111,16 +96,13 @@ mod tests {
     #[test]
     fn stored_requests_keep_their_format() {
         let named = Request::new("checkout-17").fingerprint("lamp");
-        let (text, name) = (named.text(), named.into_name().expect("it has a name"));
+        let name = named.into_name().expect("it has a name");
         let answer = Some("[1]".to_owned());
-        let request = naming(AppendRequest::new(""), std::slice::from_ref(&name), text, answer);
+        let request = naming(AppendRequest::new(""), std::slice::from_ref(&name), answer);
         let stored =
             Transaction::new(PartitionId(0), TransactionId(9), request).expect("it is small");
-        let labels = [
-            ("waltz-answer", "[1]"),
-            ("waltz-fingerprint", "13e423e8e50a47af3cf97aa42b289b1a"),
-            ("waltz-request", "checkout-17"),
-        ];
+        let labels =
+            [("waltz-answer", "[1]"), ("waltz-fingerprint", "13e423e8e50a47af3cf97aa42b289b1a")];
         assert_eq!(Vec::from_iter(stored.labels()), labels);
         assert!(stored.has_lock(RequestName::new("checkout-17").lock));
         assert_eq!(earlier(&stored).fingerprint, name.fingerprint);

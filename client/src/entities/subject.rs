@@ -7,9 +7,14 @@ use waltz_core_client::Draft;
 use waltz_protocol::id::{Mark, PartitionId};
 use waltz_protocol::locks::PartitionLocalLock;
 
+use super::error::EntityError;
 use super::format;
 use crate::values::batch::Batch;
 use crate::values::context::TransactionBuilder;
+
+/// The limits for new changes, in bytes. Stored entities with longer names can still be read.
+const LONGEST_KIND: usize = 256;
+const LONGEST_KEY: usize = 4096;
 
 /// One entity of a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +48,22 @@ impl Subject {
         let mut builder = TransactionBuilder::new(self.partition, self.at);
         builder.draft = self.blank();
         builder
+    }
+
+    /// Refuses a kind or a key that is too long to be written.
+    pub(super) fn check_lengths(&self) -> Result<(), EntityError> {
+        for Member { kind, key, .. } in &*self.members {
+            for (what, text, limit) in [("kind", kind, LONGEST_KIND), ("key", key, LONGEST_KEY)] {
+                if text.len() > limit {
+                    let (start, length) = (&text[..text.floor_char_boundary(40)], text.len());
+                    return Err(EntityError::Invalid(format!(
+                        "the {what} that begins with {start:?} has {length} bytes, and the limit is {limit}; use a \
+                         shorter one, such as its hash"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn first_kind(&self) -> &str {

@@ -153,7 +153,7 @@ impl Classify for SubmitError {
 impl Classify for ConnectError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoAddress | Self::Tls(_) => ErrorKind::Invalid,
+            Self::NoAddress | Self::ReadModelWithTrials | Self::Tls(_) => ErrorKind::Invalid,
             Self::Unreachable { .. } => ErrorKind::Unavailable,
             Self::Refused(Refusal::Access(refusal)) => ErrorKind::Denied(*refusal),
             Self::Refused(_) => ErrorKind::Refused,

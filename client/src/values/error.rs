@@ -391,6 +391,11 @@ pub enum ConnectError {
     /// The configuration names no address.
     #[error("the configuration names no address to connect to")]
     NoAddress,
+    /// The callbacks are a read model of entities, and have trials.
+    #[error(
+        "a read model can't have trials, because entities make its service's decisions; remove the option `trials`"
+    )]
+    ReadModelWithTrials,
     /// The files for TLS can't be used.
     #[error("TLS can't be used: {0}")]
     Tls(String),

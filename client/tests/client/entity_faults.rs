@@ -141,6 +141,27 @@ async fn another_layout_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn more_partitions_than_the_log_has_are_refused_before_anything_is_recorded() {
+    let (_cluster, client) = start().await;
+    let too_many: Lists = client.entities(client.partitions() + 1);
+    for key in (0..20).map(|number| number.to_string()) {
+        assert_fails(add(&too_many, &key, &[1]).await, "waltz admin partition add --total");
+    }
+    add(&client.entities(1), "0", &[1]).await.expect("no layout is recorded");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_beyond_the_limit_can_be_read_but_not_changed() {
+    let (_cluster, client) = start().await;
+    let (longest, stored) = ("k".repeat(4096), "k".repeat(4097));
+    add_as_released(&client, 1, &stored, "1").await;
+    let lists: Lists = client.entities(1);
+    assert_eq!(add(&lists, &longest, &[2]).await, Ok(()));
+    assert_fails(add(&lists, &stored, &[2]).await, "has 4097 bytes, and the limit is 4096");
+    assert_eq!(read(&lists, &stored).await, Ok(vec![1]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_log_without_a_layout_record_is_judged_by_its_changes() {
     let (cluster, client) = start().await;
     let keys: Vec<_> = (0..20).map(|number| number.to_string()).collect();

@@ -118,7 +118,6 @@ async fn pages_have_an_entitys_own_changes_with_their_decisions_and_repairs() {
     let (_, entries) = read(&inspector, "a", PageOptions::default()).await;
     assert_eq!(amounts(&entries), [100, -15, -5, 3]);
     assert_eq!(balance(&accounts, "a").await, Ok(83));
-    assert_eq!(entries[1].request.as_deref(), Some("checkout-17"));
     assert_eq!(entries[1].others, [account("b"), EntityId::new("order", "17")]);
     let repair = entries[2].repair.as_ref().unwrap();
     assert_eq!((entries[2].id, repair.id.mark(), &*repair.reason), (broken, version, "typo"));

@@ -80,8 +80,6 @@ pub struct EntryJson {
     pub id: u64,
     pub time: Option<String>,
     pub changes: Vec<Box<RawValue>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub request: Option<String>,
     pub others: Vec<EntityId>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repair: Option<RepairJson>,
@@ -91,7 +89,7 @@ pub struct EntryJson {
 
 impl EntryJson {
     pub fn new(entry: ChangeEntry) -> Self {
-        let ChangeEntry { id, time, changes, request, others, repair, unreadable } = entry;
+        let ChangeEntry { id, time, changes, others, repair, unreadable } = entry;
         // JSON has these characters only between its tokens, and they would break the output's one line for each value.
         let embed = |change: &String| {
             RawValue::from_string(change.replace(['\n', '\r', '\t'], " "))
@@ -104,7 +102,7 @@ impl EntryJson {
             replaced,
         });
         let changes = changes.iter().map(embed).collect();
-        Self { id: id.0, time: rfc3339(time), changes, request, others, repair, unreadable }
+        Self { id: id.0, time: rfc3339(time), changes, others, repair, unreadable }
     }
 }
 

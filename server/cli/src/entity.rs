@@ -285,8 +285,8 @@ fn print(Shown { changes, jobs }: Shown, output: &mut Output) -> io::Result<()> 
 
 /// Each change has a row, and so has each note on a transaction.
 fn entry_table(entries: &[EntryJson]) -> Table {
-    let mut table = Table::new("id, time, request, with, change");
-    for EntryJson { id, time, changes, request, others, repair, unreadable } in entries {
+    let mut table = Table::new("id, time, with, change");
+    for EntryJson { id, time, changes, others, repair, unreadable } in entries {
         let others = others.iter().map(|it| format!("{}={}", Quoted(&it.kind), Quoted(&it.key)));
         let others = Vec::from_iter(others).join(" ");
         let repair = repair.iter().map(|it| {
@@ -297,9 +297,8 @@ fn entry_table(entries: &[EntryJson]) -> Table {
         });
         let unreadable = unreadable.iter().map(|reason| format!("(BLOCKS THE ENTITY: {reason})"));
         for text in changes.iter().map(|it| it.get().to_owned()).chain(repair).chain(unreadable) {
-            let request = request.as_deref().map(|it| Quoted(it).to_string()).unwrap_or_default();
             let time = time.clone().unwrap_or_else(|| "unknown".to_owned());
-            table.row([id.to_string(), time, request, others.clone(), text]);
+            table.row([id.to_string(), time, others.clone(), text]);
         }
     }
     table
@@ -322,9 +321,7 @@ async fn repair(client: &Client, args: &RepairArgs, output: &mut Output) -> anyh
         "later changes and the decision's other entities stay as they are, and a read model that has applied the \
          original stops until it is rebuilt",
     );
-    if !args.yes {
-        require_confirmation(&format!("Repair transaction {id} of {entity}?"))?;
-    }
+    require_confirmation(args.yes, &format!("Repair transaction {id} of {entity}?"))?;
     client.set_partitions(Partitions::from_iter([partition])).await?;
     let changes = Vec::from_iter(args.change.iter().cloned().map(Bytes::from));
     let version = args.if_version.map(|id| TransactionId(id).mark());

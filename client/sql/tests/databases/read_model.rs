@@ -4,14 +4,14 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, Pool};
-use waltz_client::errors::{AppendError, DecideError, EntityError};
+use waltz_client::errors::{AppendError, ConnectError, DecideError, EntityError};
 use waltz_client::workers::{WorkerOptions, WorkerStart};
 use waltz_client::{
     AppendRequest, CallbackError, Client, Entities, Entity, LockId, LockKind, PartitionId,
     TransactionId,
 };
 use waltz_sql::testing::Checks;
-use waltz_sql::{ApplyChange, Connection, ReadModel, SqlCallbacks, SqlDatabase};
+use waltz_sql::{ApplyChange, Connection, ReadModel, SqlCallbacks, SqlDatabase, SqlOptions};
 use waltz_test_node::TestNode;
 
 use crate::support::TestDatabase;
@@ -145,6 +145,15 @@ impl<DB: TestDatabase> Service<DB> {
         let stalled = tokio::time::timeout(PATIENCE, stalling).await;
         assert!(stalled.is_ok(), "{:?}", self.client.standstills());
     }
+}
+
+#[tokio::test]
+async fn a_read_model_with_trials_does_not_start() {
+    let pool = sqlx::SqlitePool::connect_lazy("sqlite::memory:").unwrap();
+    let options = SqlOptions::default().trials("bank");
+    let database = SqlCallbacks::with_options(pool, ReadModel::new(Entries), options);
+    let refused = Client::connect(TestNode::start(1).config(), database).await;
+    assert!(matches!(refused, Err(ConnectError::ReadModelWithTrials)));
 }
 
 fn named(data: &'static str) -> AppendRequest {

@@ -19,7 +19,6 @@ pub(in crate::entities) struct Call {
     /// `None` only tries whether the entities can be used.
     pub(in crate::entities) decision: Option<Arc<dyn Decision>>,
     pub(in crate::entities) request: Option<Name>,
-    pub(in crate::entities) request_text: Option<String>,
     /// Takes the decision's transactions instead of the log, if a job has made it.
     pub(in crate::entities) staging: Option<Arc<Staging>>,
     pub(in crate::entities) trace: Vec<(String, String)>,

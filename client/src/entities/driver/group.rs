@@ -37,7 +37,6 @@ pub(super) struct Decided {
     pub(super) changes: Vec<Change>,
     pub(super) attachments: Option<Attachments>,
     pub(super) names: Vec<Name>,
-    pub(super) request_text: Option<String>,
     pub(super) answer: Option<String>,
     /// The labels that carry the caller's trace.
     pub(super) trace: Vec<(String, String)>,
@@ -115,7 +114,6 @@ impl Group {
             + members.iter().filter(|member| is_number(&member.key)).count() * ALIAS_BYTES
             + attached.map(|draft| record + encoded_bytes(draft)).sum::<usize>()
             + decided.names.len() * 2 * LOCK_BYTES
-            + decided.request_text.as_ref().map_or(0, |text| LOCK_BYTES + text.len())
             + decided.answer.as_ref().map_or(0, |answer| LOCK_BYTES + answer.len())
     }
 
@@ -166,8 +164,7 @@ impl Part {
     /// Takes the position of its first transaction in the group.
     fn into_request(self, start: u64, written: &mut Vec<Written>) -> AppendRequest {
         let condition = self.decided.condition();
-        let Decided { subject, changes, attachments, names, request_text, answer, trace } =
-            self.decided;
+        let Decided { subject, changes, attachments, names, answer, trace } = self.decided;
         let kinds = subject.by_kind();
         // For each member, the index of its kind, and the header of its changes.
         let mut places = vec![(0, 0); subject.members.len()];
@@ -222,7 +219,7 @@ impl Part {
         if !is_decorated && !changes.iter().any(|(member, _)| places[*member].0 == 0) {
             condition.iter().for_each(|query| request.draft.labels.add_condition(query));
         }
-        request::naming(request, &names, request_text, answer)
+        request::naming(request, &names, answer)
     }
 }
 

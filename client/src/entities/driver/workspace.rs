@@ -153,7 +153,11 @@ impl Workspace {
                     || attachments.as_ref().is_some_and(Attachments::has_transactions);
                 call.writes.store(writes, Ordering::Relaxed);
                 match writes {
-                    true => pass_gate(call, &subject, attachments.as_ref(), !names.is_empty())
+                    true => subject
+                        .check_lengths()
+                        .and_then(|()| {
+                            pass_gate(call, &subject, attachments.as_ref(), !names.is_empty())
+                        })
                         .map(|()| attachments),
                     false => Ok(attachments),
                 }
@@ -175,9 +179,8 @@ impl Workspace {
                     proposal.is_conditional = attachments.is_conditional();
                     proposal.changed_locks = attachments.changed_locks();
                 }
-                let (request_text, trace) = (call.request_text.clone(), call.trace.clone());
-                let decided =
-                    Decided { subject, changes, attachments, names, request_text, answer, trace };
+                let trace = call.trace.clone();
+                let decided = Decided { subject, changes, attachments, names, answer, trace };
                 let decided = self.decided.insert(decided);
                 proposal.bytes = self.group.growth(decided);
             }
@@ -438,6 +441,7 @@ fn refusal_or_failure(error: EntityError) -> Ended {
             !matches!(cause.kind(), ErrorKind::TimedOut | ErrorKind::Unavailable)
         }
         EntityError::Layout { .. }
+        | EntityError::TooFewPartitions { .. }
         | EntityError::Unlocatable { .. }
         | EntityError::Application(_) => true,
         _ => false,

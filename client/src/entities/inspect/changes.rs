@@ -103,8 +103,6 @@ pub struct ChangeEntry {
     pub time: Option<SystemTime>,
     /// The JSON of each change that counts, exactly as it is stored. Encrypted values stay encrypted.
     pub changes: Vec<String>,
-    /// The name of the decision's [`Request`](crate::Request).
-    pub request: Option<String>,
     /// The decision's other entities. The log does not name those of a type that the decision has only read.
     pub others: Vec<EntityId>,
     /// Set if `changes` come from a repair.
@@ -168,7 +166,7 @@ impl<'a> Resolver<'a> {
         Ok(())
     }
 
-    /// Returns a transaction's entry without its request name and its other entities, if it has an entry.
+    /// Returns a transaction's entry without its other entities, if it has an entry.
     pub(super) fn entry(&mut self, transaction: &Transaction, rule: Rule) -> Option<ChangeEntry> {
         let id = transaction.id();
         let advance = self.cursor.examine(self.name, transaction, rule);
@@ -189,7 +187,6 @@ impl<'a> Resolver<'a> {
             id,
             time: transaction.time(),
             changes,
-            request: None,
             others: Vec::new(),
             repair,
             unreadable,
@@ -271,7 +268,7 @@ impl Inspector {
             let reads = Vec::from_iter(some.iter().map(|(it, _)| Context::read(client, name, it)));
             let contexts = try_join_all(reads).await?;
             for ((_, entry), context) in some.iter_mut().zip(contexts) {
-                (entry.request, entry.others) = (context.request, context.others);
+                entry.others = context.others;
                 read_bytes += context.read_bytes;
             }
             described = end;

@@ -1,4 +1,4 @@
-//! Finds what else belongs to a decision: its request name, its other entities, and the transactions that it has attached.
+//! Finds what else belongs to a decision: its other entities, and the transactions that it has attached.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,6 @@ use super::EntityId;
 use super::contents::named_entities;
 use crate::connection::client::Client;
 use crate::entities::format::Name;
-use crate::entities::request;
 use crate::entities::walk::Walk;
 use crate::values::error::FeedError;
 use crate::values::transaction::Transaction;
@@ -18,9 +17,8 @@ use crate::values::transaction::Transaction;
 /// How many transactions of a group are searched for entities. A decision has those of its entities first.
 const SEARCHED_MEMBERS: u64 = 32;
 
-/// The request name and the other entities of the decision that has changed an entity.
+/// The other entities of the decision that has changed an entity.
 pub(super) struct Context {
-    pub(super) request: Option<String>,
     pub(super) others: Vec<EntityId>,
     /// The size of the other transactions that were read for it.
     pub(super) read_bytes: usize,
@@ -29,7 +27,6 @@ pub(super) struct Context {
 /// A transaction of the group without its data, which may be large.
 struct Member {
     id: TransactionId,
-    request: Option<String>,
     entities: Vec<EntityId>,
 }
 
@@ -38,7 +35,6 @@ impl Member {
         let owners = named_entities(transaction, Some(name.kind)).into_iter();
         Self {
             id: transaction.id(),
-            request: request::text_of(transaction).map(str::to_owned),
             entities: owners.filter_map(|(_, it)| Some(EntityId::new(it.kind?, it.key))).collect(),
         }
     }
@@ -54,15 +50,18 @@ impl Context {
         if let Some(group) = change.group() {
             let (after, end) = (Mark::before(*group.start()), group.end().mark());
             let middle = end.min(Mark::before(TransactionId(after.count() + SEARCHED_MEMBERS)));
-            // The last transaction has the request name.
-            for range in [(after, middle), (middle.max(Mark::before(*group.end())), end)] {
-                let (partition, step) = (change.partition(), SEARCHED_MEMBERS as usize);
-                let mut walk =
-                    Walk::new(client, partition, Query::new(), range, Order::OldestFirst, step);
-                while let Some(member) = walk.next().await? {
-                    read_bytes += member.fed_bytes();
-                    members.extend((member.id() != change.id()).then(|| Member::of(name, &member)));
-                }
+            let (partition, step) = (change.partition(), SEARCHED_MEMBERS as usize);
+            let mut walk = Walk::new(
+                client,
+                partition,
+                Query::new(),
+                (after, middle),
+                Order::OldestFirst,
+                step,
+            );
+            while let Some(member) = walk.next().await? {
+                read_bytes += member.fed_bytes();
+                members.extend((member.id() != change.id()).then(|| Member::of(name, &member)));
             }
         }
         Ok(Self { read_bytes, ..Self::of(name, members) })
@@ -75,12 +74,10 @@ impl Context {
         if BTreeSet::from_iter(&kinds).len() < kinds.len() {
             members.truncate(1);
         }
-        let own = members[0].id;
-        let request = members.iter().filter(|it| it.id >= own).find_map(|it| it.request.clone());
         members.sort_by_key(|it| it.id);
         let mut others = Vec::from_iter(members.into_iter().flat_map(|it| it.entities));
         others.retain(|other| other.kind != name.kind || other.key != name.key);
-        Self { request, others, read_bytes: 0 }
+        Self { others, read_bytes: 0 }
     }
 }
 

@@ -215,7 +215,7 @@ impl Inspector {
         Ok(Appended { partition, versions: vec![repair.mark()], is_repeated: false })
     }
 
-    /// Returns an entity's partition, and its entry for one transaction without the request name and the other entities.
+    /// Returns an entity's partition, and its entry for one transaction without the other entities.
     ///
     /// # Errors
     /// As for [`Self::locate`], and when the transaction is not among the entity's changes.

@@ -75,14 +75,17 @@ async fn kinds_keys_and_an_entitys_own_changes_are_shown_in_pages() {
     let shown = show(&node);
     assert_eq!((sum(&shown), &shown["version"]), (50, &json!("4")), "{shown}");
     let transfer = &shown["entries"][1];
-    assert_eq!(transfer["request"], "transfer-7");
+    let named = json_lines(&done(node.run(["history", "waltz-request=transfer-7", "--json"])));
+    assert_eq!(named[0]["entries"][0]["id"], transfer["id"], "{named:?}");
+    let log = stdout(&done(node.run(["feed", "--partition=0", "--data", "--json"])));
+    assert!(log.contains("bob") && !log.contains("transfer-7"), "{log}");
     assert_eq!(transfer["others"], json!([{ "kind": "account", "key": "bob" }]));
     assert_eq!([&shown["jobs"][0]["worker"], &shown["jobs"][0]["job"]], ["remind", "0/5"]);
     let served = get(node.http.as_deref().unwrap(), "/v1/entities/changes?kind=account&key=ada");
     assert_eq!(served.of_status(200)["entries"], shown["entries"]);
 
     let text = stdout(&done(node.run(["entity", "show", "account", "ada"])));
-    for expected in ["at version 4", "transfer-7", "account=bob", "x\",-30]", "remind"] {
+    for expected in ["at version 4", "account=bob", "x\",-30]", "remind"] {
         assert!(text.contains(expected), "{expected}: {text}");
     }
     assert!(!text.contains(",999]") && !text.contains('\u{1b}'), "{text}");

@@ -5,7 +5,7 @@ import { entityLink, transactionLink } from './entity-links.js';
 import { jsonElement } from './exact-json.js';
 import { moment, number } from './words.js';
 
-const HEADINGS = ['time in UTC', 'transaction', 'changes', 'request', 'committed with'];
+const HEADINGS = ['time in UTC', 'transaction', 'changes', 'committed with'];
 /** Further entities of a decision are folded away. */
 const FEW = 4;
 
@@ -28,7 +28,7 @@ function othersCell(log, others) {
   return make('td', 'others', ...links, rest.length ? folded(`${number(rest.length)} more`, ...rest) : undefined);
 }
 
-function row(log, partition, { id, time, changes, request, others, repair, unreadable }) {
+function row(log, partition, { id, time, changes, others, repair, unreadable }) {
   return make('tr', unreadable ? 'wrong' : repair ? 'late' : '',
     make('td', 'when', timeOf(time)),
     make('td', 'transaction', transactionLink(log, partition, id)),
@@ -36,7 +36,6 @@ function row(log, partition, { id, time, changes, request, others, repair, unrea
       unreadable ? make('p', 'wrong-text', make('strong', '', 'Unreadable'), `: ${unreadable}`) : undefined,
       repair && !changes.length && !unreadable ? make('p', 'quiet', 'No change: the repair skips this transaction.') : undefined,
       repair && repairNote(log, partition, repair)),
-    make('td', 'request', request === undefined ? undefined : make('code', '', request)),
     othersCell(log, others));
 }
 

@@ -28,7 +28,6 @@ const FORTUNE: &str = "123456789012345678901234567890.10";
 const ROWS: &str = "[...document.querySelectorAll('.changes tbody tr')].map((row) => ({
     id: Number(row.querySelector('.transaction').textContent.split('/')[1]),
     changes: [...row.querySelectorAll('.own > pre')].map((one) => JSON.parse(one.innerText)),
-    request: row.querySelector('.request').textContent,
     others: [...row.querySelectorAll('.others a')].map((one) => one.textContent),
     is_repaired: row.querySelector('.repair') !== null,
 }))";
@@ -135,7 +134,6 @@ fn rows_of(answer: &Value) -> Vec<Value> {
         json!({
             "id": entry["id"],
             "changes": entry["changes"],
-            "request": text(&entry["request"]),
             "others": Vec::from_iter(entry["others"].as_array().unwrap().iter().map(name)),
             "is_repaired": entry["repair"].is_object(),
         })
@@ -198,7 +196,7 @@ async fn the_changes_of_a_wallet_add_up_to_its_balance_and_are_those_of_the_comm
     assert_eq!(sum.balance.0, wallets.read("ada", |it| it.balance.0).await.unwrap());
     assert!(sum.balance.0 > FORTUNE.parse::<Money>().unwrap().0);
     assert_eq!(rows.len() as u128, TRANSFERS + 4);
-    assert_eq!([&rows[1]["request"], &rows[1]["others"][0]], ["transfer/1", "wallet=bob"]);
+    assert_eq!(rows[1]["others"][0], "wallet=bob");
     let [.., checkout, repaired] = &rows[..] else { unreachable!() };
     assert_eq!(checkout["others"], json!(["listing=lamp", "order=17"]));
     assert_eq!(repaired["is_repaired"], true);

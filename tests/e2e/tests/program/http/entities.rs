@@ -259,7 +259,6 @@ fn a_repeated_name_gets_the_first_answer() {
     named(3, "x").of_status(201);
     assert_eq!(named(4, "x").of_status(201)["repeated"], true);
     named(3, "y").of_status(400);
-    assert_eq!(site.read("b", "", &[]).json()["entries"][0]["request"], "r1");
     assert_eq!(["a", "b"].map(|key| site.application.count(key)), [16, 3]);
 }
 

@@ -141,14 +141,11 @@ public record WaltzProperties(@DefaultValue("true") boolean enabled, @DefaultVal
             if (!hasTrials(isReadModel)) {
                 return options.withoutTrials();
             }
-            if (trials != null && !trials.isBlank() && !trials.equalsIgnoreCase("true")) {
-                return options.trials(trials);
-            }
             if (isReadModel) {
-                throw new IllegalStateException("a read model has no events from which its trials could take a name, "
-                    + "so set waltz.database.trials to the name of the service");
+                throw new IllegalStateException("a read model can't have trials, so remove waltz.database.trials");
             }
-            return options;
+            boolean isNamed = trials != null && !trials.isBlank() && !trials.equalsIgnoreCase("true");
+            return isNamed ? options.trials(trials) : options;
         }
     }
 
