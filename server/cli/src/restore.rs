@@ -1,7 +1,6 @@
 //! `waltz restore`: point-in-time restore of a cluster or one log from an archive. It also runs a standby cluster
 //! (`--follow`) and promotes it (`--take-over`).
 
-use std::io::IsTerminal;
 use std::time::{Duration, SystemTime};
 
 use anyhow::Context;
@@ -12,7 +11,7 @@ use tokio::time::sleep;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::{Exit, explain};
 use waltz_admin::command::output::Output;
-use waltz_admin::operate::operator::ask_at_terminal;
+use waltz_admin::operate::operator::require_confirmation;
 use waltz_admin::values::address::parse_node_address;
 use waltz_admin::values::{parse_moment, shown_moment, wall_time};
 use waltz_archive::{
@@ -100,12 +99,9 @@ struct RestoredLine {
     stalled: Option<String>,
 }
 
-/// Asks before a takeover, if a person is at the terminal. Scripts are not asked.
+/// Asks before a takeover.
 pub fn confirm(args: &RestoreArgs) -> anyhow::Result<()> {
-    if !args.take_over || args.yes || !std::io::stdin().is_terminal() {
-        return Ok(());
-    }
-    ask_at_terminal(match (args.without_archive, args.stop_original.is_empty()) {
+    let question = match (args.without_archive, args.stop_original.is_empty()) {
         (true, _) => {
             "This cluster stops following and accepts appends. The original is not notified. Take over?"
         }
@@ -114,7 +110,8 @@ pub fn confirm(args: &RestoreArgs) -> anyhow::Result<()> {
              that this cluster never gets. For a drill, leave --take-over out. Take over?"
         }
         (false, false) => "The original refuses all appends from now on. Take over?",
-    })
+    };
+    require_confirmation(args.yes || !args.take_over, question)
 }
 
 pub async fn run(args: RestoreArgs) -> anyhow::Result<Exit> {

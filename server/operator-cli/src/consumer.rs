@@ -10,14 +10,15 @@ use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect, require_partition};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::Output;
+use waltz_admin::operate::operator::require_confirmation;
 use waltz_admin::status::{ClusterStatus, ConsumerLine, PartitionLine, date_consumers};
 use waltz_admin::values::log_mark::LogMark;
 use waltz_admin::values::ranges::PartitionRanges;
 use waltz_client::operator::{OperateError, OperatorRefusal, OperatorRequest};
 use waltz_client::tools::survey::{Survey, describe, names};
 use waltz_client::{Client, Mark, NoDatabase, PartitionId};
-use waltz_core::cluster::MAX_CONSUMER_NAME;
 use waltz_core::cluster::kafka::{GROUP_HOLD_PREFIX, GROUP_PREFIX};
+use waltz_core::cluster::{ENTITY_HOLD, MAX_CONSUMER_NAME, is_system_hold};
 
 use crate::status::consumer_table;
 
@@ -116,6 +117,10 @@ pub struct SetArgs {
     /// Allow the consumer to go back to an earlier transaction
     #[arg(long)]
     back: bool,
+
+    /// Don't ask for confirmation before a hold such as __waltz.entities advances
+    #[arg(long)]
+    yes: bool,
 }
 
 #[derive(Debug, Args)]
@@ -137,6 +142,10 @@ pub struct RemoveArgs {
     /// The consumer's name
     #[arg(long, value_name = "NAME")]
     name: String,
+
+    /// Don't ask for confirmation
+    #[arg(long)]
+    yes: bool,
 }
 
 /// What became of a consumer that was to be set, for programs.
@@ -170,15 +179,28 @@ async fn execute(command: ConsumerCommand) -> anyhow::Result<Exit> {
         ConsumerCommand::Set(args) => {
             require_partition(&client, PartitionId(args.name.partition)).await?;
             args.name.server.require_certain(&client, args.applied).await?;
+            let name = &args.name.name;
+            let releases_data = is_system_hold(name) && args.applied.mark != Mark::NONE;
+            let question = format!("Set {name:?} to {}? {}", args.applied.mark, loss_without(name));
+            require_confirmation(args.yes || !releases_data, &question)?;
             set(&client, &args).await.context(UNCHANGED)?;
         }
         ConsumerCommand::Remove(args) => {
             let partitions = args.partition.resolve(&describe(&client).await?)?;
+            let question = format!("Remove {:?}? {}", args.name, loss_without(&args.name));
+            require_confirmation(args.yes, &question)?;
             remove(&client, partitions, &args.name).await?;
         }
     }
     client.close().await;
     Ok(Exit::Success)
+}
+
+fn loss_without(consumer: &str) -> &'static str {
+    match consumer {
+        ENTITY_HOLD => "Retention can then delete all entities for good.",
+        _ => "Retention can then delete the transactions that it still needs.",
+    }
 }
 
 /// Shows the consumers, a row each. It then fails if a partition's server has not listed its consumers.
@@ -270,7 +292,7 @@ async fn remove(
 
 /// Sets a consumer forward; back only where that was said.
 async fn set(client: &Client, args: &SetArgs) -> anyhow::Result<()> {
-    let SetArgs { name: NameArgs { server, partition, name }, applied, back } = args;
+    let SetArgs { name: NameArgs { server, partition, name }, applied, back, .. } = args;
     let LogMark { mark, log: of } = applied;
     let request = |back_from| OperatorRequest::SetConsumer {
         partition: PartitionId(*partition),

@@ -149,9 +149,10 @@ fn print(schedules: Vec<ScheduleStatus>, json: bool, output: &mut Output) -> any
 
 async fn remove(client: &Client, args: &RemoveArgs, output: &mut Output) -> anyhow::Result<()> {
     let name = &args.name;
-    if !args.yes {
-        require_confirmation(&format!("Remove schedule {name}, with any runs that are overdue?"))?;
-    }
+    require_confirmation(
+        args.yes,
+        &format!("Remove schedule {name}, with any runs that are overdue?"),
+    )?;
     client.remove_schedule(name).await?;
     match args.server.json {
         true => output.json(&json!({ "removed": name }))?,

@@ -1,7 +1,7 @@
 //! `waltz worker`: lists workers and their jobs, parks, retries and discards jobs, and upgrades and removes workers.
 
 use std::collections::BTreeSet;
-use std::io::{self, IsTerminal};
+use std::io;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,7 +10,7 @@ use waltz_admin::command::Running;
 use waltz_admin::command::connect::{ServerArgs, connect};
 use waltz_admin::command::exit::Exit;
 use waltz_admin::command::output::{Output, Printable, Table, complain};
-use waltz_admin::operate::operator::{ask_at_terminal, require_confirmation};
+use waltz_admin::operate::operator::require_confirmation;
 use waltz_admin::workers::{self, DEFAULT_JOB_LIMIT, JobChoice, JobId, JobLine, WorkerLine};
 use waltz_client::workers::{JobState, JobStatus, Unpark, WorkerError};
 use waltz_client::{Client, NoDatabase, Partitions};
@@ -120,16 +120,6 @@ impl WorkerCommand {
             | Self::Discard(DiscardArgs { change: ChangeArgs { worker, .. }, .. })
             | Self::Upgrade(ChangeArgs { worker, .. })
             | Self::Remove(ChangeArgs { worker, .. }) => &worker.server,
-        }
-    }
-}
-
-impl ChangeArgs {
-    /// Asks only at a terminal, because the manual lets scripts run `discard` and `remove` without `--yes`.
-    fn confirm_at_terminal(&self, question: &str) -> anyhow::Result<()> {
-        match !self.yes && io::stdin().is_terminal() {
-            true => ask_at_terminal(question),
-            false => Ok(()),
         }
     }
 }
@@ -310,7 +300,7 @@ async fn discard(client: &Client, args: &DiscardArgs) -> anyhow::Result<usize> {
             "without its timer, schedule {name} is paused until you run `waltz schedule resume {name}`"
         ));
     }
-    args.change.confirm_at_terminal(&format!("Discard the jobs above ({})?", shown.len()))?;
+    require_confirmation(args.change.yes, &format!("Discard the jobs above ({})?", shown.len()))?;
     client.set_partitions(Partitions::All).await?;
     Ok(match args.job.0 {
         Some(job) => client.unpark(name, Some(job), Unpark::Discard).await?,
@@ -357,9 +347,7 @@ async fn upgrade(client: &Client, args: &ChangeArgs, output: &mut Output) -> any
         complain(format_args!(
             "the upgrade of worker {name} can't be undone; unfinished jobs keep their ids"
         ));
-        if !args.yes {
-            require_confirmation(&format!("Upgrade worker {name}?"))?;
-        }
+        require_confirmation(args.yes, &format!("Upgrade worker {name}?"))?;
         client.set_partitions(Partitions::All).await?;
         upgraded = client.upgrade_worker(name).await?;
     }
@@ -382,7 +370,7 @@ async fn remove(client: &Client, args: &ChangeArgs) -> anyhow::Result<()> {
             "worker {name} may have unfinished jobs and timers, but they can't be listed: {error}"
         )),
     }
-    args.confirm_at_terminal(&format!("Remove worker {name}?"))?;
+    require_confirmation(args.yes, &format!("Remove worker {name}?"))?;
     Ok(client.remove_worker(name).await?)
 }
 

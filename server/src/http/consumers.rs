@@ -4,7 +4,8 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use waltz_admin::values::log_mark::LogMark;
-use waltz_client::PartitionId;
+use waltz_client::{Mark, PartitionId};
+use waltz_core::cluster::is_system_hold;
 
 use super::callers::Caller;
 use super::query::Query;
@@ -27,6 +28,9 @@ pub(super) async fn advance(
         return Err(Refusal::wrong("the parameter `applied` is required, as in ?applied=17"));
     };
     let LogMark { mark, log } = caller.certain(applied)?;
+    if mark != Mark::NONE {
+        refuse_system_hold(&name)?;
+    }
     match log {
         Some(log) => caller.client.advance_consumer_of(partition, log, name, mark).await?,
         None => caller.client.advance_consumer(partition, name, mark).await?,
@@ -44,7 +48,19 @@ pub(super) async fn remove(
     name: String,
     request: &Parts,
 ) -> Result<Response, Refusal> {
+    refuse_system_hold(&name)?;
     Query::of(&request.uri).end()?;
     caller.client.remove_consumer(partition, name).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
+}
+
+/// HTTP can't ask for a confirmation.
+fn refuse_system_hold(name: &str) -> Result<(), Refusal> {
+    match is_system_hold(name) {
+        true => Err(Refusal::wrong(format_args!(
+            "{name:?} keeps data from being trimmed, and was not changed; only the command `waltz consumer` changes it, \
+             after a confirmation"
+        ))),
+        false => Ok(()),
+    }
 }

@@ -78,7 +78,7 @@ def test_tools_show_topics_groups_and_lag(filled: Filled) -> None:
     assert offset_of(nodes[0], "report", "default") < 0
     assert set_offset(nodes[0], "report", "default", 7) == "OK"
     until(lambda: [one["applied"] for one in listed()] == [6])
-    nodes[0].waltz(f"consumer remove --partition=all --name={name}")
+    nodes[0].waltz(f"consumer remove --partition=all --name={name} --yes")
     assert offset_of(nodes[0], "report", "default") < 0
 
 

@@ -85,7 +85,7 @@ class Deployment:
         return self.start([sys.executable, "-m", "django", *command.split()], release)
 
     def release_hold(self, name):
-        command = f"consumer remove --partition all --name rebuild.{name} --server {self.node}"
+        command = f"consumer remove --partition all --name rebuild.{name} --yes --server {self.node}"
         finish(self.start([self.program, *command.split()]))
 
 

@@ -72,19 +72,22 @@ impl Body {
             awaited: archives.then(|| directory.terms().archive_hold()),
             reads_archive: self.reads_archive(),
         };
-        let overtaken: Vec<_> = directory
-            .overtaken_by(trim)
-            .into_iter()
-            .map(|(name, mark)| describe_need(name, mark))
-            .collect();
+        let overtaken = directory.overtaken_by(trim);
         if overtaken.is_empty() {
             return Ok(());
         }
-        let reason = format!(
-            "{}. Wait for them to advance, remove those that are no longer used with `waltz consumer remove`, or give \
-             the transactions up with `waltz admin partition trim --force`",
-            overtaken.join("; ")
-        );
+        let advice = match overtaken.iter().any(|(name, _)| *name == ENTITY_HOLD) {
+            true => {
+                "Start the nodes with --archive, and trim once the archive has these transactions"
+            }
+            false => {
+                "Wait for them to advance, remove those that are no longer used with `waltz consumer remove`, or give \
+                 the transactions up with `waltz admin partition trim --force`"
+            }
+        };
+        let needs =
+            Vec::from_iter(overtaken.into_iter().map(|(name, mark)| describe_need(name, mark)));
+        let reason = format!("{}. {advice}", needs.join("; "));
         Err(OperatorRefusal::Refused { reason })
     }
 

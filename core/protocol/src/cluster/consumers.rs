@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::kafka::GROUP_PREFIX;
 use crate::log::archiving::{ARCHIVE_CONSUMER, ARCHIVE_HOLD};
 use crate::text::duration::{format_duration, parse_duration};
 
@@ -60,6 +61,11 @@ pub fn has_reserved_room(consumer: &str) -> bool {
 /// Whether a consumer with this name belongs to the nodes.
 pub fn is_system_consumer(name: &str) -> bool {
     name.starts_with(SYSTEM_PREFIX)
+}
+
+/// Whether a consumer keeps data for others than its caller, who may not know what a change of it gives up.
+pub fn is_system_hold(name: &str) -> bool {
+    is_system_consumer(name) && !name.starts_with(GROUP_PREFIX)
 }
 
 /// Finds the archive's hold among the consumers that an archiving node lists for one partition.

@@ -16,7 +16,8 @@ mod voters;
 pub use consumers::{
     BACKUP_CONSUMER, ENTITY_HOLD, ERASURE_CONSUMER, MAX_CONSUMER_NAME, MAX_CONSUMERS, MAX_HOLDS,
     REBUILD_CONSUMER_PREFIX, SYSTEM_PREFIX, consumer_limit, has_reserved_room, is_full,
-    is_system_consumer, lags_by_design, listed_archive_hold, name_hold, name_window,
+    is_system_consumer, is_system_hold, lags_by_design, listed_archive_hold, name_hold,
+    name_window,
 };
 pub use copy_step::CopyStep;
 pub use disk_copy::{MetadataCopy, MetadataCopyAge};

@@ -118,13 +118,18 @@ pub async fn confirm_log(
 /// Excludes a log from the nodes' archive, or includes it again.
 ///
 /// # Errors
-/// When there is no such log.
+/// When there is no such log, or the operator does not confirm.
 pub async fn exclude_log(
     operator: &mut Operator,
     name: &str,
     is_exempt: bool,
 ) -> anyhow::Result<Exit> {
     let change = HoldsChange::Exempt { log: number_of(operator, name).await?, is_exempt };
+    if is_exempt {
+        operator.confirm(&format!(
+            "stop archiving log {name}? What is trimmed from then on is lost, and a restore brings the log back empty."
+        ))?;
+    }
     Ok(Exit::granted(operator.ask(OperatorRequest::ChangeTerms { change }).await?))
 }
 

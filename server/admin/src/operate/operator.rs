@@ -54,10 +54,7 @@ impl Operator {
     /// When the person does not want it, or there is nobody to ask.
     pub fn confirm(&mut self, question: &str) -> anyhow::Result<()> {
         self.output.flush()?;
-        if self.yes || self.dry_run {
-            return Ok(());
-        }
-        require_confirmation(question)
+        require_confirmation(self.yes || self.dry_run, question)
     }
 
     /// Shows a request in a dry run, makes it otherwise. False: it was refused, which is told.
@@ -284,25 +281,20 @@ impl Operator {
     }
 }
 
-/// Asks for the confirmation of a command that was not given `--yes`.
+/// Obtains the consent that every command needs before it can lose data: `--yes`, or an answer at a terminal.
 ///
 /// # Errors
 /// When the answer is not `yes`, or standard input is not a terminal.
-pub fn require_confirmation(question: &str) -> anyhow::Result<()> {
+pub fn require_confirmation(yes: bool, question: &str) -> anyhow::Result<()> {
+    if yes {
+        return Ok(());
+    }
     if !std::io::stdin().is_terminal() {
         bail!(
-            "nothing was changed: this needs a confirmation, and standard input is not a \
-             terminal; add --yes to confirm"
+            "nothing was changed: this needs a confirmation, and standard input is not a terminal; add --yes to \
+             confirm. The question is: {question}"
         );
     }
-    ask_at_terminal(question)
-}
-
-/// Asks the person at the terminal for a confirmation.
-///
-/// # Errors
-/// When the answer is not `yes`.
-pub fn ask_at_terminal(question: &str) -> anyhow::Result<()> {
     let mut prompt = std::io::stderr();
     write!(prompt, "{} Type yes: ", Escaped(question))?;
     prompt.flush()?;

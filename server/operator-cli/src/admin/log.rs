@@ -17,7 +17,6 @@ use waltz_admin::operate::request_names::{
     forget_trimmed_names, set_name_window, show_name_window,
 };
 use waltz_admin::values::parse_bytes;
-use waltz_client::Client;
 use waltz_client::operator::{LogChange, LogId, LogSettings, OperatorRequest, RetentionHolds};
 use waltz_core::cluster::{DEFAULT_LOG, MAX_PARTITIONS, MAX_REPLICAS};
 use waltz_core::text::duration::{format_duration, parse_duration};
@@ -236,8 +235,8 @@ async fn create(args: CreateArgs) -> anyhow::Result<Exit> {
     let settings = args.settings.over(LogSettings::default());
     let wanted =
         NewLog { name: args.name, partitions: args.partitions, replicas: args.replicas, settings };
-    if sets_retention {
-        warn_unless_archived(&operator.client, &wanted.name, None).await;
+    if sets_retention && operator.client.terms().await.is_ok_and(|it| it.new_logs().is_empty()) {
+        tracing::warn!("{}", without_archive(&wanted.name));
     }
     let exit = create_log(&mut operator, wanted).await?;
     operator.leave(exit).await
@@ -247,8 +246,16 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     let AlterArgs { change, name, rename, partitions, settings, reset } = args;
     let mut operator = change.operator().await?;
     let (id, log) = find(&operator, &name).await?;
-    if settings.sets_retention() {
-        warn_unless_archived(&operator.client, &name, Some(id)).await;
+    // Without a retention of its own, the log has that of the nodes, which may be shorter.
+    let had_retention = log.settings.retain_age.is_some() || log.settings.retain_bytes.is_some();
+    if (settings.sets_retention() || reset && had_retention)
+        && operator.client.terms().await?.archives(id).is_empty()
+    {
+        operator.confirm(&format!("{}. Change its retention?", without_archive(&name)))?;
+    }
+    if let Some(partitions) = partitions {
+        operator
+            .confirm(&format!("permanently increase the number of partitions to {partitions}?"))?;
     }
     let before = if reset { LogSettings::default() } else { log.settings.clone() };
     let settings = Some(settings.over(before)).filter(|settings| *settings != log.settings);
@@ -260,18 +267,11 @@ async fn alter(args: AlterArgs) -> anyhow::Result<Exit> {
     operator.leave(if granted { Exit::Success } else { Exit::Failure }).await
 }
 
-/// Warns that retention deletes the only copy of transactions. `id` is `None` for a log that does not exist yet.
-async fn warn_unless_archived(client: &Client, name: &str, id: Option<LogId>) {
-    let has_no_archive = |holds: RetentionHolds| match id {
-        Some(id) => holds.archives(id).is_empty(),
-        None => holds.new_logs().is_empty(),
-    };
-    if client.terms().await.is_ok_and(has_no_archive) {
-        tracing::warn!(
-            "log {name} has no archive, so retention deletes its transactions for good, and a database can then no \
-             longer be rebuilt from it. To keep them, start the nodes with --archive and --archive-keep"
-        );
-    }
+fn without_archive(log: &str) -> String {
+    format!(
+        "log {log} has no archive, so retention deletes its transactions for good, and a database can then no longer be \
+         rebuilt from it. To keep them, start the nodes with --archive and --archive-keep"
+    )
 }
 
 async fn confirm(args: ConfirmLogArgs) -> anyhow::Result<Exit> {

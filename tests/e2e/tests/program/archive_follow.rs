@@ -206,7 +206,8 @@ fn partitions_and_logs_that_are_added_wait_for_the_archive() {
         assert_eq!(count(&node, log, 1), 500);
     }
     // Nobody waits for an archive that is given up.
-    let remove = ["consumer", "remove", "--log=orders", "--partition=all", "--name=archive"];
+    let remove =
+        ["consumer", "remove", "--log=orders", "--partition=all", "--name=archive", "--yes"];
     let removed = node.run(remove);
     assert!(removed.status.success(), "{removed:?}");
     create_and_fill(&node, "payments");
@@ -245,7 +246,7 @@ fn an_empty_directory_takes_no_archives_place() {
     let second = directory.path().join("second");
     fs::create_dir(&second).unwrap();
     assert_fails(&once(&node, text(&second)), 1, "not mounted");
-    let removed = node.run(["consumer", "remove", "--partition=0", "--name=archive"]);
+    let removed = node.run(["consumer", "remove", "--partition=0", "--name=archive", "--yes"]);
     assert!(removed.status.success(), "{removed:?}");
     assert!(once(&node, text(&second)).status.success());
 }

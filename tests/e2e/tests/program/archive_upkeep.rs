@@ -124,7 +124,7 @@ fn a_takeover_asks_at_a_terminal_and_seals_only_the_cluster_that_writes_the_arch
     append(&old, 0, 5);
     site.until_whole("old", 5);
     let take_over = |original: &Node| {
-        new.run(["restore", &archive, "--take-over", "--stop-original", &original.address])
+        new.run(["restore", &archive, "--take-over", "--yes", "--stop-original", &original.address])
     };
     assert_fails(&take_over(&bystander), 1, "does not write");
     append(&bystander, 0, 1);
@@ -180,7 +180,7 @@ fn a_planned_takeover_carries_over_the_last_marks_of_consumers_and_kafka_groups(
     set("search", "4");
     set("rebuilt", "none");
     set("__waltz.kafka.g", "29");
-    done(new.run(["restore", &archive, "--take-over", "--stop-original", &old.address]));
+    done(new.run(["restore", &archive, "--take-over", "--yes", "--stop-original", &old.address]));
     let consumers = json_lines(&new.run(["consumer", "list", "--json"]));
     let marks: Vec<_> = consumers
         .iter()
@@ -216,14 +216,18 @@ fn a_follower_behind_an_expiry_takes_over_with_what_it_can_continue() {
     done(waltz(["archive", "expire", &archive, &before, "--log=*", "--yes"]));
     assert_eq!(json_lines(&waltz(["archive", "list", &archive, "--json"]))[0]["first"], 20);
 
-    assert_fails(&far_behind.run(["restore", &archive, "--take-over"]), 1, "pass --accept-gap");
-    let taken_over = far_behind.run(["restore", &archive, "--take-over", "--accept-gap"]);
+    assert_fails(
+        &far_behind.run(["restore", &archive, "--take-over", "--yes"]),
+        1,
+        "pass --accept-gap",
+    );
+    let taken_over = far_behind.run(["restore", &archive, "--take-over", "--yes", "--accept-gap"]);
     assert_fails(&taken_over, 0, "gets no later transactions");
     assert_eq!(log(&far_behind, 0), all[..10]);
     append(&far_behind, 0, 1);
 
     fs::remove_file(format!("{archive}/archive-successor")).unwrap();
-    done(just_behind.run(["restore", &archive, "--take-over"]));
+    done(just_behind.run(["restore", &archive, "--take-over", "--yes"]));
     assert_eq!(log(&just_behind, 0), all);
 }
 

@@ -141,7 +141,7 @@ fn cluster_verify_fails_after_a_takeover_and_while_nothing_is_archived() {
     let lag = "--max-archive-lag=100ms";
     assert!(verify(&own).status.success() && verify(lag).status.success());
     assert!(fails(&format!("--archive={}", site.archive("empty")), "does not archive to"));
-    assert!(site.plain("new").run(["restore", &folder, "--take-over"]).status.success());
+    assert!(site.plain("new").run(["restore", &folder, "--take-over", "--yes"]).status.success());
     assert!(fails(&own, "another cluster has taken over"));
     append(&old, 0, 1);
     wait_until(|| fails(lag, "for the archive"), "the lag fails the check");

@@ -27,7 +27,7 @@ impl Drill {
     }
 
     fn restore(&self, archive: &str, how: &str, node: &Node) -> Output {
-        self.run(&["restore", archive, how, "--server", &node.address])
+        self.run(&["restore", archive, how, "--yes", "--server", &node.address])
     }
 
     fn until_restorable(&self, archive: &str, logs: u64, transactions: u64) {
@@ -74,6 +74,7 @@ fn a_deleted_log_is_restored_and_a_lost_cluster_fails_over_and_back() {
         "restore",
         west,
         "--take-over",
+        "--yes",
         "--stop-original",
         &standby.address,
         "--server",

@@ -42,7 +42,7 @@ fn each_log_has_its_own_transactions_until_it_is_deleted() {
     assert!(node.run::<9>(trim.try_into().unwrap()).status.success());
     assert_eq!(read(&node, "orders", "1"), ["an order", "another order"]);
 
-    let alter = ["admin", "log", "alter", "orders", "--partitions=3", "--quota=1G"];
+    let alter = ["admin", "log", "alter", "orders", "--partitions=3", "--quota=1G", "--yes"];
     assert!(node.run(alter).status.success());
     let logs = json_lines(&node.run(["admin", "log", "list", "--json"]));
     assert_eq!((logs.len(), logs[0]["log"].as_str()), (2, Some("default")));

@@ -19,6 +19,7 @@ mod blocked_log;
 mod boundaries;
 mod commands;
 mod config;
+mod consent;
 mod console;
 mod crash;
 mod dead_addresses;

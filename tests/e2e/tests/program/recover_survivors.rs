@@ -141,7 +141,7 @@ impl Outage {
     }
 
     fn exclude(&self) {
-        run_soon(&self.server, ["admin", "log", "archive", "default", "--off"]);
+        run_soon(&self.server, ["admin", "log", "archive", "default", "--off", "--yes"]);
     }
 }
 

@@ -203,7 +203,7 @@ fn consumers_are_registered_shown_and_removed() {
     let back = ["consumer", "set", "--partition=0", "--name=audit", "--applied=3", "--back"];
     assert_eq!(stdout(&node.run(back)), "\"audit\" was at 7 and is at 3\n");
     assert_eq!(shown(), json!([{"name": "audit", "applied": 3}]));
-    let remove = ["consumer", "remove", "--partition=0", "--name=audit"];
+    let remove = ["consumer", "remove", "--partition=0", "--name=audit", "--yes"];
     assert!(node.run(remove).status.success());
     assert_eq!(shown(), json!([]));
     assert_fails(&node.run(remove), 1, "no consumer \"audit\" is registered");

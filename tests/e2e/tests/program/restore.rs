@@ -239,7 +239,7 @@ fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
     wait_until(|| log(&new, 0) == log(&old, 0) && logs(&new) == logs(&old), "it has caught up");
     assert_eq!(orders(&new, "a")[0]["data"], "b");
 
-    done(new.run(["restore", &archive, "--take-over"]));
+    done(new.run(["restore", &archive, "--take-over", "--yes"]));
     assert!(follower.0.wait().unwrap().success());
     append(&new, 0, 1);
     assert_eq!(json_lines(&done(read_after(&new, 199, &identity(&archive)))).len(), 1);
@@ -248,7 +248,11 @@ fn a_second_cluster_follows_through_restarts_and_takes_over_when_it_is_told() {
     wait_until(|| said().contains("another cluster has taken over"), "the original notices");
 
     let late = site.plain("late");
-    assert_fails(&late.run(["restore", &archive, "--take-over"]), 1, "has already taken over");
+    assert_fails(
+        &late.run(["restore", &archive, "--take-over", "--yes"]),
+        1,
+        "has already taken over",
+    );
     assert_eq!(bounds(&late, 0), (0, 0));
 }
 
@@ -258,7 +262,7 @@ fn a_follower_takes_over_although_the_archive_is_gone() {
     let old = site.archiving("old");
     let new = site.plain("new");
     let archive = site.archive("old");
-    let take_over = || new.run(["restore", "--take-over", "--without-archive"]);
+    let take_over = || new.run(["restore", "--take-over", "--yes", "--without-archive"]);
     assert_fails(&take_over(), 1, "not a copy of an archive");
     append(&old, 0, 100);
     site.until_whole("old", 100);
@@ -371,7 +375,7 @@ fn a_log_that_needs_no_archive_is_trimmed_without_it_and_comes_back_empty() {
     done(old.run(["admin", "log", "create", "orders", "--partitions=2"]));
     order(&old, "orders", "archived");
     site.until_whole("old", 1);
-    done(old.run(["admin", "log", "archive", "default", "--off"]));
+    done(old.run(["admin", "log", "archive", "default", "--off", "--yes"]));
     drop(old);
     let old = site.archiving("old");
     append(&old, 0, 300);

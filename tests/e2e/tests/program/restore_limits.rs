@@ -26,7 +26,7 @@ async fn the_cluster_refuses_a_leftover_follower_after_a_takeover() {
     let follower = connect().await;
     let step = CopyStep::Begin { archive: ArchiveId(1) };
     follower.operate(OperatorRequest::Copy { step }).await.unwrap();
-    done(node.run(["restore", "--take-over", "--without-archive"]));
+    done(node.run(["restore", "--take-over", "--yes", "--without-archive"]));
     done(node.run(["admin", "log", "create", "orders", "--partitions=2"]));
     order(&node, "orders", "paid");
     let follower = connect().await;
@@ -55,7 +55,10 @@ fn a_follower_and_a_takeover_suspend_retention() {
     wait_until(|| held(&new).len() == 2, "it has the new log");
     assert_eq!(held(&new), [true, true]);
     let other = site.plain("other");
-    assert!(stdout(&done(other.run(["restore", &archive, "--take-over"]))).contains("log confirm"));
+    assert!(
+        stdout(&done(other.run(["restore", &archive, "--take-over", "--yes"])))
+            .contains("log confirm")
+    );
     assert_eq!((held(&other), orders(&other, "orders").len()), (vec![json!(true); 2], 1));
 }
 
@@ -71,10 +74,10 @@ fn a_log_that_is_excluded_from_archiving_does_not_stop_a_takeover() {
     let follower = Follower::start(&new, &archive);
     wait_until(|| orders(&new, "drafts").len() == 1, "it has followed");
     drop(follower);
-    done(old.run(["admin", "log", "archive", "drafts", "--off"]));
+    done(old.run(["admin", "log", "archive", "drafts", "--off", "--yes"]));
     append(&old, 0, 10);
     site.until_whole("old", 10);
-    done(new.run(["restore", &archive, "--take-over"]));
+    done(new.run(["restore", &archive, "--take-over", "--yes"]));
     assert_eq!((bounds(&new, 0), orders(&new, "drafts").len()), ((0, 10), 1));
 }
 
@@ -98,7 +101,7 @@ fn a_quota_does_not_stop_a_copy_and_applies_after_the_takeover() {
         wait_until(|| write(&old).status.success(), "the original has trimmed what it archived");
     }
     site.until_whole("old", 12);
-    let restored = done(new.run(["restore", &archive, "--take-over", "--json"]));
+    let restored = done(new.run(["restore", &archive, "--take-over", "--yes", "--json"]));
     assert_eq!(json_lines(&restored)[0]["copied"], 11);
     wait_until(|| stdout(&write(&new)).contains("quota"), "the quota applies");
 }

@@ -30,7 +30,8 @@ impl Day {
         let mut keys = keys.collect::<Result<Vec<u32>, _>>()?;
         keys.sort_unstable();
         ensure!(keys.iter().copied().eq(0..ROWS), "the copy has the rows {keys:?}");
-        let release = format!("consumer remove --log={log} --partition=all --name=rebuild.v2");
+        let release =
+            format!("consumer remove --log={log} --partition=all --name=rebuild.v2 --yes");
         until(async || self.site.waltz(&release).await).await?;
         self.delete(&log).await
     }

@@ -89,7 +89,7 @@ pub(super) fn store_and_read_back(site: &Site, texts: &mut Texts) {
     let created = run_as_admin(site, "backup create --to={}", &[&backup]);
     assert!(created.status.success(), "{created:?}");
     assert_shows(site, "backup verify {}", &[&backup], &[]);
-    let remove = "consumer remove --partition=0 --name={}";
+    let remove = "consumer remove --partition=0 --name={} --yes";
     assert!(run_as_admin(site, remove, &[&consumer]).status.success());
     assert!(!run_as_admin(site, remove, &[&consumer]).status.success());
 }

@@ -146,6 +146,10 @@ fn trims_wait_for_a_consumer_whatever_it_is_called() {
     assert_eq!((&consumer["name"], &consumer["applied"]), (&json!("<b> a/b"), &json!(0)));
     let remove = || ask(address, &format!("DELETE {path}"), &[], b"").status;
     assert_eq!((remove(), remove()), (204, 404));
+    let hold = "/v1/partitions/0/consumers/__waltz.entities";
+    for request in [format!("PUT {hold}?applied=0"), format!("DELETE {hold}")] {
+        assert_eq!(ask(address, &request, &[], b"").status, 400);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -147,7 +147,7 @@ fn jobs_are_taken_parked_retried_and_completed() {
     assert_fails(&node.run(["worker", "parked", "other"]), 1, "no worker \"other\"");
     assert!(node.run(["worker", "retry", "charge", "all"]).status.success());
     assert_eq!(park(address, "again")["id"], first["id"]);
-    assert!(node.run(["worker", "discard", "charge", "0/0"]).status.success());
+    assert!(node.run(["worker", "discard", "charge", "0/0", "--yes"]).status.success());
 
     let second = take(address);
     assert_eq!(second["transaction"]["data"], "second");
@@ -221,7 +221,7 @@ fn every_unfinished_job_is_listed_and_can_be_parked_or_discarded() {
     change("park", "all").of_status(400);
     change("park", "0/999").of_status(404);
     assert_eq!(change("discard", id(4)).of_status(200)["jobs"], 1);
-    assert!(stderr(&node.run(["worker", "discard", "charge", id(0)])).contains("running"));
+    assert!(stderr(&node.run(["worker", "discard", "charge", id(0), "--yes"])).contains("running"));
     assert_eq!(states(&node), ["ada parked", "cy parked", "ada waiting"]);
     assert_eq!(complete(address, &running, ""), 409);
 
@@ -292,7 +292,8 @@ fn discard_shows_what_is_lost_and_spares_jobs_that_it_has_not_shown() {
     Terminal::run(&node, "discard charge all --yes").assert_succeeds_unasked();
 
     park_order_of("cy");
-    let discarded = node.run(["worker", "discard", "charge", "all", "--json"]);
+    assert_fails(&node.run(["worker", "discard", "charge", "all"]), 1, "add --yes");
+    let discarded = node.run(["worker", "discard", "charge", "all", "--json", "--yes"]);
     assert_eq!(stdout(&discarded), "{\"jobs\":1}\n");
     assert!(stderr(&discarded).split_whitespace().any(|word| word == "cy"), "{discarded:?}");
     assert!(states(&node).is_empty());
@@ -312,13 +313,13 @@ fn discard_all_takes_more_than_a_thousand_jobs() {
         json_lines(&node.run(["worker", "list", "--json"]))[0]["parked"] == 1001
     };
     wait_until(all_are_parked, "all jobs have timed out");
-    let discarded = node.run(["worker", "discard", "charge", "all"]);
+    let discarded = node.run(["worker", "discard", "charge", "all", "--yes"]);
     assert_eq!(stdout(&discarded), "jobs discarded: 1001\n");
     assert_eq!(stderr(&discarded).matches(" parked ").count(), 1001);
 }
 
 #[test]
-fn remove_shows_what_is_lost_and_asks_only_at_a_terminal() {
+fn remove_shows_what_is_lost_and_needs_a_confirmation() {
     let data = tempfile::tempdir().unwrap();
     let node = Node::start(data.path(), &["--http=0", "--partitions=1"]);
     let address = node.http.as_deref().unwrap();
@@ -332,7 +333,8 @@ fn remove_shows_what_is_lost_and_asks_only_at_a_terminal() {
     assert_eq!(workers(), 3);
     Terminal::run(&node, "remove first").answer("yes");
     Terminal::run(&node, "remove second --yes").assert_succeeds_unasked();
-    let removed = node.run(["worker", "remove", "third"]);
+    assert_fails(&node.run(["worker", "remove", "third"]), 1, "add --yes");
+    let removed = node.run(["worker", "remove", "third", "--yes"]);
     assert!(removed.stdout.is_empty() && stderr(&removed).contains("scheduled"), "{removed:?}");
     assert_eq!(workers(), 0);
     assert_fails(&node.run(["worker", "remove", "other"]), 1, "no worker \"other\"");
