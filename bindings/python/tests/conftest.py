@@ -12,10 +12,12 @@ from http.client import HTTPConnection
 import pytest
 
 import waltz
-from waltz.testing import TestCluster
+from waltz.testing import TestCluster, allow_real_cluster
 from waltz_testkit.nodes import Node
 
 from .runs import IS_LONG, of_short_run
+
+allow_real_cluster()
 
 
 def pytest_collection_modifyitems(items):

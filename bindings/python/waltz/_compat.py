@@ -5,6 +5,7 @@ and during a deployment two versions read each other's. So each public name keep
 with, and that module name stays importable.
 """
 
+import importlib
 import inspect
 import sys
 from collections.abc import Iterable
@@ -39,7 +40,7 @@ _RELEASED_MODULE_NAMES = {
 def keep_released_modules(public: Iterable[object]) -> None:
     """Gives these classes and functions their released `__module__`, and registers an alias of that name."""
     for current, released in _RELEASED_MODULE_NAMES.items():
-        sys.modules[released] = sys.modules[current]
+        sys.modules[released] = importlib.import_module(current)
     for item in public:
         if (inspect.isclass(item) or inspect.isfunction(item)) and item.__module__ in _RELEASED_MODULE_NAMES:
             # `inspect.getsource` needs this attribute, which the assignment below deletes.

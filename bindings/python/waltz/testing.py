@@ -7,6 +7,7 @@ from typing import Any, cast
 from ._clients.entity import Entity
 from ._clients.entity_type import EntityType
 from ._clients.in_process import InProcessCluster
+from ._clients.real_cluster import allow_real_cluster as allow_real_cluster
 from ._errors import message_of
 from ._execution.decision import Decision
 from ._execution.draft import Draft

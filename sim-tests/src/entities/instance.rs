@@ -112,7 +112,8 @@ impl<N: Note> Instance<N> {
         let time_left = || self.run.storm_end.since(self.run.world.now());
         while timeout(time_left(), news).await.is_ok() && !time_left().is_zero() {
             news = self.run.news.notified();
-            let (author, decision) = self.run.acknowledged.lock().expect("no holder panics").clone();
+            let (author, decision) =
+                self.run.acknowledged.lock().expect("no holder panics").clone();
             if author != self.number {
                 self.follow(decision, &mut random).await;
             }

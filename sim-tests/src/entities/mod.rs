@@ -35,8 +35,8 @@ mod service;
 mod workload;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicI64};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub use coverage::EntityCoverage;

@@ -100,7 +100,8 @@ impl<N: Note> Instance<N> {
             _ => {
                 let decision = self.draw(home, random);
                 if let Answer::Decided(_) = service.decide(decision.clone()).await {
-                    *self.run.acknowledged.lock().expect("no holder panics") = (self.number, decision);
+                    *self.run.acknowledged.lock().expect("no holder panics") =
+                        (self.number, decision);
                     self.run.news.notify_waiters();
                 }
             }

@@ -6,6 +6,7 @@ from typing import Any
 
 from .._clients.blocking import Client, connect
 from .._clients.entities import Entities
+from .._clients.real_cluster import refuse_real_cluster_in_tests
 from .._clients.vault import KeyStore
 from .._native import Transaction
 from .._sql.checks import Checks
@@ -52,7 +53,10 @@ class Process:
         """The client's handles to entities, by their arguments."""
 
     def arguments(self) -> dict[str, Any]:
-        return client_arguments()
+        arguments = client_arguments()
+        remedy = "use `waltz.django.testing.WaltzTestCase`, or the pytest fixture `waltz_log`"
+        refuse_real_cluster_in_tests(arguments, remedy)
+        return arguments
 
     def open_keys(self) -> KeyStore:
         keys = configured_keys()

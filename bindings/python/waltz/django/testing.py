@@ -17,7 +17,7 @@ from .._sql.checks import Recording
 from ..testing import Checks, MemoryKeyStore, TestCluster
 from . import _service
 from ._process import Process
-from ._settings import configured_keys, database_alias
+from ._settings import client_arguments, configured_keys, database_alias
 
 __all__ = ["TestLog", "WaltzTestCase", "empty_log"]
 
@@ -123,7 +123,7 @@ class _TestProcess(Process):
         self._keys = MemoryKeyStore()
 
     def arguments(self) -> dict[str, Any]:
-        kept = {name: value for name, value in super().arguments().items() if name in _KEPT_ARGUMENTS}
+        kept = {name: value for name, value in client_arguments().items() if name in _KEPT_ARGUMENTS}
         return {**kept, "server": self._cluster}
 
     def open_keys(self) -> KeyStore:

@@ -16,6 +16,7 @@ from .._clients.declarations import Declarations
 from .._clients.entities import AsyncEntities, Entities
 from .._clients.entity import Entity
 from .._clients.progress import RebuildProgress
+from .._clients.real_cluster import refuse_real_cluster_in_tests
 from .._clients.recurring import Every, Zone
 from .._clients.replay import OnProgress, replay, replay_arguments, replay_async
 from .._clients.vault import AsyncVault, KeyStore, Vault
@@ -75,9 +76,11 @@ class _Service[C: (Client, AsyncClient)]:
             raise ValueError("the vault needs a key store: create the service with `keys`")
         return self.keys
 
-    def _require_stopped(self) -> None:
+    def _check_start(self) -> None:
         if self._client is not None:
             raise RuntimeError("the Waltz service is running already; start it once in each process, after the fork")
+        remedy = 'set `service.settings = {"server": cluster}`, with a `TestCluster`'
+        refuse_real_cluster_in_tests(self.settings, remedy)
 
     def _settings_for_vault(self) -> dict[str, Any]:
         """During a replay, `apply` may need the vault. Its client mounts nothing, so it neither appends nor applies."""
@@ -154,7 +157,7 @@ class Service(_Service[Client]):
 
     def start(self) -> None:
         """Connects, and starts the workers. If that fails, nothing stays open."""
-        self._require_stopped()
+        self._check_start()
         with contextlib.ExitStack() as opened:
             opened.callback(self._finish)
             opened.callback(self.database.close)
@@ -172,7 +175,7 @@ class Service(_Service[Client]):
 
     def replay(self, *, adopt: bool = False, progress: OnProgress = print) -> RebuildProgress:
         """Fills the new database of a service that is not running, as `waltz.replay` does. It starts no workers."""
-        self._require_stopped()
+        self._check_start()
         with contextlib.ExitStack() as opened:
             opened.callback(self._finish)
             opened.callback(self.database.close)
@@ -266,7 +269,7 @@ class AsyncService(_Service[AsyncClient]):
     @contextlib.asynccontextmanager
     async def lifespan(self, _app: object = None) -> AsyncIterator[None]:
         """Runs the service. The end waits at most `close_timeout` for running jobs, and closes Waltz's connections."""
-        self._require_stopped()
+        self._check_start()
         async with contextlib.AsyncExitStack() as opened:
             opened.callback(self._finish)
             opened.push_async_callback(self.database.close)
@@ -280,7 +283,7 @@ class AsyncService(_Service[AsyncClient]):
 
     async def replay(self, *, adopt: bool = False, progress: OnProgress = print) -> RebuildProgress:
         """See `Service.replay`."""
-        self._require_stopped()
+        self._check_start()
         async with contextlib.AsyncExitStack() as opened:
             opened.callback(self._finish)
             opened.push_async_callback(self.database.close)
