@@ -8,6 +8,8 @@ use crate::table::TableName;
 
 /// A scalar subquery for the name of such a table that the transaction has written. The serving schema is recognized
 /// by its marks table, which has the default name or the same name as the copy's.
+///
+/// It does not ask whether the table is visible, because a migration may have hidden it since the write.
 pub(crate) fn written_serving_table(marks: &TableName) -> String {
     format!(
         "(SELECT concat(written.relnamespace::regnamespace, '.', written.relname) \
@@ -16,7 +18,8 @@ pub(crate) fn written_serving_table(marks: &TableName) -> String {
          WHERE held.pid = pg_backend_pid() AND held.mode IN ('RowExclusiveLock', 'AccessExclusiveLock') \
          AND written.relkind IN ('r', 'p') AND written.relnamespace <> own.relnamespace \
          AND own.relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema()) \
-         AND pg_table_is_visible(written.oid) AND EXISTS (SELECT 1 FROM pg_class serving \
+         AND written.relnamespace IN (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(false))) \
+         AND EXISTS (SELECT 1 FROM pg_class serving \
          WHERE serving.relnamespace = written.relnamespace AND serving.relname IN (own.relname, 'waltz_marks')) LIMIT 1)"
     )
 }
