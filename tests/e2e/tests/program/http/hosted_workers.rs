@@ -106,14 +106,19 @@ fn idle_workers_make_room_and_one_with_a_receipt_stays() {
     place_order(address, 0);
     let long_job = take(address, "version=100&timeout=1h");
     let open = |version| send(address, &format!("{TAKE}&version={version}&wait=1ms"), "").status;
-    // All at once, so that none is idle for long before the last one is open.
-    std::thread::scope(|scope| {
-        for version in 1..64 {
-            scope.spawn(move || assert_ne!(open(version), 429));
-        }
-    });
-    assert_eq!(open(64), 429);
-    wait_until(|| open(64) == 200, "an idle worker is closed");
+    // On a busy machine, a worker may become idle before the last one is open.
+    let mut refused = Vec::new();
+    let is_full = || {
+        refused = std::thread::scope(|scope| {
+            let opening = (1..=64).map(|version| scope.spawn(move || (version, open(version))));
+            let statuses = Vec::from_iter(opening).into_iter().map(|it| it.join().unwrap());
+            statuses.filter(|(_, status)| *status == 429).collect()
+        });
+        !refused.is_empty()
+    };
+    wait_until(is_full, "the log has its limit of workers");
+    let [(version, _)] = refused[..] else { panic!("64 workers fit, but {refused:?} do not") };
+    wait_until(|| open(version) == 200, "an idle worker is closed");
     assert_eq!(complete(address, &long_job, ""), 204);
 }
 
