@@ -26,4 +26,4 @@ def test_the_library_outlives_the_thread_that_loaded_it(tmp_path: Path) -> None:
 
 def test_the_package_loads_with_lazy_imports() -> None:
     script = "import waltz\nwith waltz.testing.TestCluster() as log, waltz.connect(log) as it: it.append(0, 'x')"
-    subprocess.run([sys.executable, "-X", "lazy_imports=all", "-c", script], check=True, timeout=300)
+    subprocess.run([sys.executable, "-P", "-X", "lazy_imports=all", "-c", script], check=True, timeout=300)

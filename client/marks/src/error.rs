@@ -201,7 +201,7 @@ pub enum DeclarationError {
     #[error(
         "the marks table {marks} belongs to a service with other tables. Services that share it would each miss the \
          transactions that the other applies, so this one applies nothing. Give it a marks table of its own, and rebuild \
-         its tables if it has run before. If you have only renamed all of its tables, run \
+         its tables if it has run before. If you have only renamed or dropped its former tables, run \
          `DELETE FROM {marks} WHERE partition_id = {}` instead",
         .row.0
     )]
