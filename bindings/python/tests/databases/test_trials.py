@@ -166,9 +166,15 @@ def shares_trials(layer, store, update="UPDATE numbers SET n = n + 1"):
         async with layer.snapshot(decision) as query:
             rows = await query("SELECT n FROM numbers")
         decision.append(update, event="sql", read_locks=UNCONTENDED)
-        return rows != store.execute("SELECT n FROM numbers")
+        with lock:
+            committed.execute("SELECT n FROM numbers")
+            return rows != list(committed.fetchall())
 
-    results = outcomes(layer, [decide] * 8)
+    # A trial takes decisions for only 100 ms, which a busy machine can need to open a connection.
+    options = {"check_same_thread": False} if store.kind == "sqlite" else {}
+    with contextlib.closing(store.connect(autocommit=True, **options)) as connection:
+        committed, lock = connection.cursor(), threading.Lock()
+        results = outcomes(layer, [decide] * 8)
     assert set(results) <= {True, False}, results
     return any(results)
 
