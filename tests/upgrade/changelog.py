@@ -16,7 +16,7 @@ def breaking_changes(changelog: str) -> list[str]:
     """Returns the entries under "Breaking changes" of the newest release."""
     newest = changelog.split("\n## ")[1]
     section = newest.partition("\n### Breaking changes\n")[2].partition("\n### ")[0]
-    return [plain(entry) for entry in re.findall(r"^- (.*\n(?:  .*\n)*)", section, re.MULTILINE)]
+    return [plain(entry) for entry in re.findall(r"^- (.*\n(?:\n?  .*\n)*)", section, re.MULTILINE)]
 
 
 def check_quotations(page: str, entries: list[str]) -> None:
